@@ -1,14 +1,12 @@
 //! Subcommands and their options.
 
 use std::error::Error;
-use std::os::fd::AsFd;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use holdfast_testbed::{
-    bench, chaos, chart, cleanup, demo, faults, fuzz, image, kubernetes, load_generator, package, restart,
-    sim, suites, test_command,
-};
+use holdfast_dist::{image, package};
+use holdfast_lab::{cleanup, load_generator};
+use holdfast_testbed::{bench, chaos, chart, faults, fuzz, kubernetes, restart, sim, suites, test_command};
 
 /// Test tool for Holdfast: demo, benchmarks, LAC simulator, fault injection and test suites.
 #[derive(Debug, Parser)]
@@ -20,11 +18,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a demo: kill a node while simulated subscribers are online
-    ///
-    /// As root, the demo shows a failover in a three-node cluster. Without root, it kills and restarts a
-    /// standalone node.
-    Demo(demo::Options),
+    Demo(holdfast_demo::Options),
     /// Benchmark packet forwarding, session setup rate and memory use
     ///
     /// Without `--setup`, `--hold`, `--cluster` or `--outage`, this command benchmarks packet forwarding.
@@ -63,20 +57,13 @@ impl Cli {
             cleanup::install()?;
         }
         match self.command {
-            Command::Demo(options) => options.run(),
+            Command::Demo(options) => options.run(&["--workspace"]),
             Command::Bench(options) => options.run(),
             Command::Restart(options) => options.run(),
             Command::Faults(options) => options.run(),
             Command::Chaos(options) => options.run(),
             Command::Sim(options) => options.run(),
-            Command::Simulate(options) => {
-                let (input, output) = (std::io::stdin(), std::io::stdout());
-                let port = load_generator::ControlPort::new(
-                    input.as_fd().try_clone_to_owned()?,
-                    output.as_fd().try_clone_to_owned()?,
-                );
-                options.run(port)
-            }
+            Command::Simulate(options) => options.run(),
             Command::Test(arguments) => Ok(test_command::run(&arguments)),
             Command::Scenarios(arguments) => Ok(suites::scenarios::command(&arguments)),
             Command::Image(options) => options.run(),

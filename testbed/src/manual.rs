@@ -33,7 +33,7 @@ pub fn workspace() -> &'static Path {
 }
 
 pub fn pages() -> Vec<Page> {
-    let paths = holdfast_testbed::package::pages(workspace()).expect("the directories of the manual");
+    let paths = holdfast_dist::package::pages(workspace()).expect("the directories of the manual");
     let read = |path: PathBuf| Page {
         text: fs::read_to_string(workspace().join(&path)).expect("a page of the manual"),
         path,

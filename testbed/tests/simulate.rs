@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_testbed::load_generator::{Command, Moment, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, Moment, Plan, Simulator};
 
 #[test]
 fn a_simulator_process_dials_reports_and_quits() {

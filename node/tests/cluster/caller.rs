@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_protocol::{Secret, Settings};
 
-pub use crate::simulated_lac::ConnectedLac as Caller;
 use crate::site::{PATIENCE, SECRET};
+
+pub use holdfast_lab::caller::ConnectedLac as Caller;
 
 impl Caller {
     /// Of the tunnel with this id of the LAC's, 1 or 2; its subscribers are called by it and their call's number. It waits longer than

@@ -1,10 +1,10 @@
 //! Two logins that are assigned the same address or overlapping prefixes. The RADIUS server assigns what the user name lists.
 
+use holdfast_lab::caller::{Call, Client};
 use holdfast_protocol::SessionId;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET, Server};
-use crate::simulated_lac::{Call, Client};
 use crate::site::{Daemon, Site};
 
 /// Three nodes, and a LAC at each of the first two.

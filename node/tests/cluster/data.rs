@@ -8,10 +8,10 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
+use holdfast_lab::caller::ScriptedLac;
 use holdfast_protocol::{Secret, SessionId, Settings};
 use nix::sys::signal::Signal;
 
-use crate::simulated_lac::ScriptedLac;
 use crate::site::{Daemon, Site, member};
 
 /// The first address of the pool.

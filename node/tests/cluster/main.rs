@@ -17,14 +17,6 @@ mod finalize;
 mod forward;
 mod frozen;
 mod line;
-#[allow(dead_code, unreachable_pub, reason = "`simulated_lac` needs only a part")]
-#[path = "../../../testbed/src/load_generator/ppp"]
-mod load_generator {
-    pub mod mppe;
-    pub mod mschap;
-    mod packet;
-    pub use packet::split as split_frame;
-}
 mod line_rate;
 mod login;
 mod mistakes;
@@ -41,14 +33,6 @@ mod radius;
 mod rate_mode;
 mod recover;
 mod refusals;
-#[allow(
-    dead_code,
-    unreachable_pub,
-    unused_imports,
-    reason = "the simulation and the LNS's own tests use all of it"
-)]
-#[path = "../../../testbed/src/caller/mod.rs"]
-mod simulated_lac;
 mod site;
 mod sites;
 mod undecodable;

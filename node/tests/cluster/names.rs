@@ -3,11 +3,11 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
+use holdfast_lab::caller::Client;
 use serde_json::Value;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET, Server};
-use crate::simulated_lac::Client;
 use crate::site::{Site, text};
 
 #[test]

@@ -2,6 +2,7 @@
 
 use holdfast::api::{SessionInfo, StatusReport};
 use holdfast::call::echo_request;
+use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
@@ -9,7 +10,6 @@ use serde::de::DeserializeOwned;
 use crate::caller::Caller;
 use crate::finalize::run_previous_release;
 use crate::radius::{SECRET, Server};
-use crate::simulated_lac::Client;
 use crate::site::{POOL, Site, stop_all, text};
 
 const NETWORK: &str = "203.0.113.0/24";

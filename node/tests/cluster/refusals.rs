@@ -2,11 +2,11 @@
 
 use std::net::UdpSocket;
 
+use holdfast_lab::caller::Client;
 use holdfast_protocol::{Secret, Settings};
 
 use crate::caller::Caller;
 use crate::radius::{SECRET, Server};
-use crate::simulated_lac::Client;
 use crate::site::{POOL, Site, text};
 
 fn until_explained(site: &Site, caller: &mut Caller, who: &str, reason: &str) {

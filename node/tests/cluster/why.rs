@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast::aaa::radius::dictionary::Code;
 use holdfast::aaa::radius::{Builder, Packet};
+use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
@@ -16,7 +17,6 @@ use nix::sys::signal::Signal;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET as RADIUS_SECRET, Server};
-use crate::simulated_lac::Client;
 use crate::site::{Daemon, POOL, SECRET, Site, text};
 
 /// Lines that are lost together.

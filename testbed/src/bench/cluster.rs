@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use holdfast_lab::cluster::{self, Bed};
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::load_generator::{Plan, Simulator};
 use serde::Serialize;
 
 use super::hold::{CHECK_TIMEOUT, FEW, grow};
 use super::setup::{self, SetupResult};
 use super::{Setting, open_tunnels, release};
-use crate::chaos::{self, Bed};
-use crate::daemon::Memory;
-use crate::load_generator::{Plan, Simulator};
+use crate::chaos;
 
 const NODES: u8 = 3;
 const BFD_MS: u32 = 100;
@@ -73,7 +74,7 @@ impl fmt::Display for ClusterResult {
 /// Sets `setting.sessions` sessions up at full speed, then holds `all`.
 pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
-    let bed = Bed::build(&chaos::Settings {
+    let bed = Bed::build(&cluster::Settings {
         program: setting.program.clone(),
         nodes: NODES,
         bfd_ms: BFD_MS,

@@ -2,20 +2,21 @@
 
 use std::fmt::{self, Write};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
 use holdfast::history::{Disk, Record};
 use holdfast::web::credentials;
+use holdfast_host::port::unused_port;
+use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::hold::grow;
 use super::path::cpu;
 use super::{LACS, Setting, open_tunnels, release};
-use crate::daemon::unused_port;
-use crate::load_generator::{Plan, Simulator};
-use crate::node_config::{NodeUnderTest, Settings};
 use crate::restart::Error;
 
 const PAGES: [(&str, &str); 12] = [

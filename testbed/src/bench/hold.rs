@@ -3,14 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::load_generator::Simulator;
+use holdfast_lab::node_config::NodeUnderTest;
 use serde::Serialize;
 
 use super::path::cpu::Used;
 use super::setup::{self, SetupResult};
 use super::{Setting, open_tunnels, release, start};
-use crate::daemon::Memory;
-use crate::load_generator::Simulator;
-use crate::node_config::NodeUnderTest;
 use crate::restart::Error;
 
 /// Sessions at the first measurement of memory.

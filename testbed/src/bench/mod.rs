@@ -18,10 +18,10 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use crate::cleanup;
-use crate::load_generator::{Command, Plan, Simulator};
-use crate::node_config::{NodeUnderTest, USER};
-use crate::node_program;
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, USER};
+use holdfast_lab::{cleanup, node_program};
+
 use crate::restart::Error;
 
 pub use cluster::{ClusterResult, cluster};
@@ -214,18 +214,18 @@ impl Options {
         }
         if self.aggregate {
             crate::chaos::prepare()?;
-            crate::lab::apt::install_missing(&[("ethtool", "ethtool")])?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
             self.print(&path::aggregate(&setting.program)?)?;
         }
         if let Some(rounds) = self.isp_mix {
             crate::chaos::prepare()?;
-            crate::lab::apt::install_missing(&[("ethtool", "ethtool"), ("chrt", "util-linux")])?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool"), ("chrt", "util-linux")])?;
             let result = path::isp_mix(&setting.program, self.baseline.as_deref(), rounds.into());
             self.print(&result.map_err(|error| error.to_string())?)?;
         }
         if let Some(patterns) = &self.shaping {
             crate::chaos::prepare()?;
-            crate::lab::apt::install_missing(&[("iperf3", "iperf3"), ("ethtool", "ethtool")])?;
+            holdfast_host::apt::install_missing(&[("iperf3", "iperf3"), ("ethtool", "ethtool")])?;
             self.print(&path::shaping(&setting.program, patterns).map_err(|error| error.to_string())?)?;
         }
         Ok(if passed {

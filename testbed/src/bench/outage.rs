@@ -11,12 +11,12 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_lab::load_generator::{Command, Plan, Report, Simulator};
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use serde::Serialize;
 
 use super::Setting;
-use crate::faults::node_api;
-use crate::load_generator::{Command, Plan, Report, Simulator};
-use crate::node_config::{NodeUnderTest, Settings, USER};
 use crate::restart::Error;
 
 /// Subscribers of one tunnel.

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
 use holdfast::api::{Reply, Request};
+use holdfast_host::command::run;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::hold::grow;
 use super::path::cpu;
 use super::{Setting, open_tunnels, simulate};
-use crate::faults::node_api;
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings};
 use crate::restart::Error;
 
 const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";

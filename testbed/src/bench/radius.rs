@@ -14,9 +14,8 @@ use std::time::Duration;
 
 use holdfast::aaa::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast::aaa::radius::{Builder, Code, Packet};
-
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
 
 /// What the client and we share.
 pub const SECRET: &str = "bench";
@@ -48,7 +47,7 @@ impl Radius {
     /// On unused ports; who asks gives the addresses.
     pub fn start() -> Result<Self> {
         let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
-        let sockets = [bind(), bind()].map(|bound| bound.map_err(|source| LabError::io("RADIUS", source)));
+        let sockets = [bind(), bind()].map(|bound| bound.map_err(|source| Error::io("RADIUS", source)));
         let [access, accounting] = sockets;
         Self::serve([access?, accounting?], None)
     }
@@ -57,7 +56,7 @@ impl Radius {
     pub fn start_in(namespace: &Namespace, first: impl Into<Option<Ipv4Addr>>) -> Result<Self> {
         let bind = |port: u16| {
             let bound = namespace.enter(|| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)))?;
-            bound.map_err(|source| LabError::io("RADIUS", source))
+            bound.map_err(|source| Error::io("RADIUS", source))
         };
         let [access, accounting] = PORTS.map(bind);
         Self::serve([access?, accounting?], first.into())
@@ -70,7 +69,7 @@ impl Radius {
             let prepared = socket
                 .set_read_timeout(Some(TICK))
                 .and_then(|()| socket.local_addr());
-            *port = prepared.map_err(|source| LabError::io("RADIUS", source))?.port();
+            *port = prepared.map_err(|source| Error::io("RADIUS", source))?.port();
             let shared = shared.clone();
             threads.push(std::thread::spawn(move || answer_all(&socket, first, &shared)));
         }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use holdfast_lab::load_generator::{Report, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::radius::Radius;
 use super::{Setting, open_tunnels, release, simulate};
-use crate::load_generator::{Report, Simulator};
-use crate::node_config::{NodeUnderTest, Settings};
 use crate::restart::Error;
 
 /// How long everything may take to come up, and to show that it is alive.

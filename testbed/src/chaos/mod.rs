@@ -10,55 +10,29 @@
 //! A scenario does one thing at a time to the bed, and each time the simulator measures from a mark on. Scenarios share
 //! one bed and leave it whole. What is written down: nothing here asserts a time.
 
-mod ailments;
-mod bed;
-mod disks;
-mod error;
 mod intruder;
-mod lines;
-pub(crate) mod membership;
-mod mesh;
 mod newcomers;
-mod next_lns;
-mod node;
-mod outage;
-mod real_client;
-mod relay;
-mod router;
 mod scenarios;
-mod speaker;
-mod stage;
-mod standing;
-mod verdict;
-mod wall;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub use bed::{ANYCAST, Bed, CORE, Settings};
-pub use error::{Error, Result};
-pub use node::{Member, Node, View};
-pub use router::{Program, Routers};
-pub use scenarios::{Needs, Scenario};
-pub use stage::{Setting, Stage};
-pub use verdict::{Spread, Summary, Verdict};
+use holdfast_host::apt::install_missing;
+use holdfast_lab::caller::v3::Transport;
+use holdfast_lab::cluster::NEEDED;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, CORE, Settings};
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::{Member, Node, View};
+use holdfast_lab::cluster::router::{Program, Routers};
+use holdfast_lab::cluster::stage::{ROUNDS, SOAK_SECONDS, Setting, Stage};
+use holdfast_lab::cluster::verdict::{Spread, Summary, Verdict};
+use holdfast_lab::image::Image;
+use holdfast_lab::{cleanup, node_program};
 
 use scenarios::soak;
-use stage::ROUNDS;
 
-use crate::caller::v3::Transport;
-use crate::lab::image::Image;
-use crate::lab::{apt, cleanup};
-use crate::node_program;
-
-/// Programs that the lab calls and the packages that bring them.
-pub const NEEDED: &[(&str, &str)] = &[
-    ("ip", "iproute2"),
-    ("bird", "bird2"),
-    ("cc", "gcc"),
-    ("ethtool", "ethtool"),
-];
+pub use scenarios::{Needs, Scenario};
 
 /// The same for the real client's image.
 const NEEDED_BY_CLIENT: &[(&str, &str)] = &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
@@ -103,7 +77,7 @@ pub struct Options {
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u32,
     /// Duration of the `soak` scenario
-    #[arg(long, value_name = "SECONDS", default_value_t = soak::SECONDS)]
+    #[arg(long, value_name = "SECONDS", default_value_t = SOAK_SECONDS)]
     duration: u64,
     /// Also erase the disks in the `power` scenario, to check that the test detects lost sessions
     #[arg(long)]
@@ -143,7 +117,7 @@ impl Options {
         let image = if self.without_client {
             None
         } else {
-            apt::install_missing(NEEDED_BY_CLIENT)?;
+            install_missing(NEEDED_BY_CLIENT)?;
             Some(Image::prepare()?)
         };
         let seed = self.seed.unwrap_or_else(rand::random);
@@ -274,8 +248,8 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
     if !nix::unistd::Uid::effective().is_root() {
         return Err("the lab uses network namespaces; run this command as root".into());
     }
-    cleanup::install()?;
-    apt::install_missing(NEEDED)?;
+    cleanup::install_for_namespaces()?;
+    install_missing(NEEDED)?;
     Ok(())
 }
 

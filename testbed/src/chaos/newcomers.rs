@@ -3,10 +3,10 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use super::bed::{Bed, FIRST_LAC, LACS};
-use super::error::Result;
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Simulator};
+use holdfast_host::command::own_program;
+use holdfast_lab::cluster::bed::{Bed, FIRST_LAC, LACS};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 const COUNT: u16 = 40;
 /// Calls a second.

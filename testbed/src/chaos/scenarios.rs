@@ -24,8 +24,8 @@ mod stranger;
 mod table_failure;
 mod upgrade;
 
-use super::error::Result;
-use super::stage::Stage;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
 
 /// A scenario: its name, what it shows, and how it is played.
 #[derive(Clone, Copy, Debug)]

@@ -7,8 +7,7 @@ use std::fs;
 use std::process::ExitCode;
 
 use holdfast::config::reference::with_key_tables;
-
-use crate::toolchain::workspace;
+use holdfast_host::toolchain::workspace;
 
 /// Regenerates the key tables of the configuration reference, the references of metrics and alerts, and the chart's schema.
 pub fn write_schema() -> Result<ExitCode, Box<dyn std::error::Error>> {

@@ -6,14 +6,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast::api::StatusReport;
+use holdfast_lab::cleanup;
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::node_config::Settings;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::private_mount::{SmallDisk, privately};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use crate::cleanup;
-use crate::load_generator::{Command, Plan, Simulator};
-use crate::node_config::Settings;
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

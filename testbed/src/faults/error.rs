@@ -1,8 +1,7 @@
 //! What comes of a scenario.
 
 use holdfast::api::ClientError;
-
-use crate::{daemon, load_generator};
+use holdfast_lab::{daemon, load_generator};
 
 /// How a scenario ended well.
 #[derive(Debug)]

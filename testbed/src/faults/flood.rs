@@ -2,17 +2,19 @@
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use holdfast_lab::load_generator::Plan;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
 use holdfast_protocol::TunnelId;
 
 use super::error::{Error, Outcome, ensure};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, datagrams, node_api};
-use crate::load_generator::Plan;
-use crate::node_config::Settings;
+use super::{Setting, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

@@ -1,12 +1,13 @@
 //! A server that is frozen together with its parent process, as in a paused container. Only the watch beside BIRD can take its
 //! announcements back.
 
-use std::fs;
-use std::io;
 use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+use holdfast_lab::daemon::Daemon;
+use holdfast_lab::node_config::Settings;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,8 +15,6 @@ use nix::unistd::Pid;
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site};
-use crate::daemon::Daemon;
-use crate::node_config::Settings;
 
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const DEVICE: &str = "holdfast0";

@@ -8,7 +8,6 @@ mod disk;
 mod error;
 mod flood;
 mod frozen;
-pub(crate) mod node_api;
 mod panics;
 mod peers;
 mod private_mount;
@@ -25,10 +24,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-pub use error::Error;
+use holdfast_lab::node_program;
+
 use error::Outcome;
 
-use crate::node_program;
+pub use error::Error;
 
 /// A scenario: its name, what it shows, and how it is played.
 type Scenario = (&'static str, &'static str, fn(&Setting) -> Result<Outcome, Error>);

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use holdfast::api::Fault;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
 
+use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, node_api};
-use crate::node_config::Settings;
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;

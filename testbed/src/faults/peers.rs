@@ -1,12 +1,13 @@
 //! Peers that have the wrong secret, are unknown, send garbage or want more than there is.
 
 use holdfast::api::Fault;
+use holdfast_lab::load_generator::{Command, Plan};
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
 
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, datagrams, node_api};
-use crate::load_generator::{Command, Plan};
-use crate::node_config::Settings;
+use super::{Setting, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

@@ -4,13 +4,13 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::error::{Outcome, ensure};
 use holdfast::lns::redials::{CALL_INTERVAL, CALLS_AT_ONCE};
+use holdfast_lab::load_generator::{Command, Plan};
+use holdfast_lab::node_config::Settings;
 
+use super::error::{Outcome, ensure};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
 use super::{Error, Setting};
-use crate::load_generator::{Command, Plan};
-use crate::node_config::Settings;
 
 /// Three waves of them leave less than every tenth id free.
 const TUNNELS: u32 = 20_000;

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
+
+use super::Setting;
 use super::error::{Error, Outcome, ensure};
 use super::site::{Site, ensure_undisturbed};
-use super::{Setting, node_api};
-use crate::load_generator::Command;
-use crate::node_config::Settings;
 
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;
@@ -21,7 +23,7 @@ pub fn spread(setting: &Setting) -> Result<Outcome, Error> {
         ..Settings::default()
     };
     let mut site = Site::start(setting, &settings)?;
-    let plan = crate::load_generator::Plan {
+    let plan = holdfast_lab::load_generator::Plan {
         lacs: 10,
         ..site.plan(TUNNELS, SESSIONS)
     };

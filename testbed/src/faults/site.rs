@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use holdfast::api::StatusReport;
+use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 
+use super::Setting;
 use super::error::{Error, ensure};
-use super::{Setting, node_api};
-use crate::load_generator::{Plan, Simulator};
-use crate::node_config::{NodeUnderTest, Settings, USER};
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,12 +3,13 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_api::{self, drops};
+use holdfast_lab::node_config::Settings;
+
 use super::Setting;
 use super::error::{Error, Outcome, ensure};
-use super::node_api::{self, drops};
 use super::site::{Site, ensure_undisturbed};
-use crate::load_generator::Command;
-use crate::node_config::Settings;
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

@@ -3,10 +3,11 @@
 use std::net::UdpSocket;
 use std::path::Path;
 
+use holdfast_lab::node_config::Settings;
+
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use crate::node_config::Settings;
 
 /// Somebody else has the port.
 pub fn port_in_use(setting: &Setting) -> Result<Outcome, Error> {

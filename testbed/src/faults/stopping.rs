@@ -4,14 +4,15 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::time::Duration;
 
+use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, node_api};
-use crate::load_generator::Command;
-use crate::node_config::Settings;
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;

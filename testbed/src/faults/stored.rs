@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::Command;
 
 use holdfast::api::StatusReport;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
 
 use super::error::{Outcome, ensure};
 use super::site::Site;
-use super::{Error, Setting, node_api};
-use crate::node_config::Settings;
+use super::{Error, Setting};
 
 /// What such a folder has.
 struct Stored {

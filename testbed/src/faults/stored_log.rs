@@ -4,11 +4,12 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_lab::load_generator::Simulator;
+use holdfast_lab::node_config::Settings;
+
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{Site, ensure_undisturbed};
-use crate::load_generator::Simulator;
-use crate::node_config::Settings;
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

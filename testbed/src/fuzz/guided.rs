@@ -7,11 +7,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::apt::install_missing;
+use holdfast_host::toolchain;
+
 use super::targets::{SELECTOR, Target};
 use super::{Extent, seeds};
-use crate::lab::apt;
 use crate::suites::cargo::{LIMIT, transcribe};
-use crate::toolchain;
 
 /// The time limit for one input, in seconds.
 const INPUT_LIMIT: u32 = 10;
@@ -29,7 +30,7 @@ const INSTRUMENTATION: &[&str] = &[
 
 /// Builds the libFuzzer program and returns its path.
 pub fn build() -> Result<PathBuf, String> {
-    apt::install_missing(&[("g++", "g++")]).map_err(|error| error.to_string())?;
+    install_missing(&[("g++", "g++")]).map_err(|error| error.to_string())?;
     let triple = host_triple()?;
     let mut command = toolchain::cargo();
     // Naming the target keeps the flags away from build scripts and procedural macros.

@@ -8,8 +8,9 @@ mod targets;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use holdfast_host::command::own_program;
+
 use self::targets::Target;
-use crate::lab::process::own_program;
 use crate::suites::cargo::transcribe;
 use crate::suites::parallel::side_by_side;
 use crate::suites::{Context, Outcome};

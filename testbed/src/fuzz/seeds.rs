@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use holdfast_host::toolchain;
+
 use super::targets::Target;
-use crate::toolchain;
 
 /// Each line of `NAME.hex` is one seed, and so is each file in the directory `NAME`.
 pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {

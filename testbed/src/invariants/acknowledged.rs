@@ -50,7 +50,8 @@ impl Invariant for Acknowledged {
             .find(|message| message.ns == u32::from(packet.header.ns));
         match queued {
             Some(queued)
-                if !packet.is_zlb() && !same_but_nr(&crate::caller::v3::unsigned(&queued.octets), octets) =>
+                if !packet.is_zlb()
+                    && !same_but_nr(&holdfast_lab::caller::v3::unsigned(&queued.octets), octets) =>
             {
                 Err(format!(
                     "node {node} sends another message {} of tunnel {tunnel} than its row holds",

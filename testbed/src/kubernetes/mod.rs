@@ -16,9 +16,10 @@ mod stage;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::lab::error::{LabError, Result};
-use crate::lab::{apt, cleanup};
-use crate::node_program;
+use holdfast_host::apt::install_missing;
+use holdfast_host::{Error, Result};
+use holdfast_lab::{cleanup, node_program};
+
 use release::Release;
 use stage::{Seen, Stage};
 
@@ -83,7 +84,7 @@ impl Options {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        cleanup::install()?;
+        cleanup::install_for_namespaces()?;
         let program = node_program::find_or_build(self.program.as_deref())?;
         let seen = play(
             &self.place,
@@ -108,13 +109,13 @@ pub fn play(
     sessions: u32,
     names: &[String],
 ) -> Result<Vec<Seen>> {
-    let chosen = scenarios::named(names).map_err(LabError::unmet)?;
+    let chosen = scenarios::named(names).map_err(Error::unmet)?;
     let context = place.context.as_deref().ok_or_else(|| {
-        LabError::unmet(format!(
+        Error::unmet(format!(
             "--context NAME is required, because this command destroys the nodes labelled {LABEL}"
         ))
     })?;
-    apt::install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
+    install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
     let release = Release::prepare(context, place, program, previous)?;
     let mut stage = Stage::open(release, place, sessions)?;
     if previous.is_some() {

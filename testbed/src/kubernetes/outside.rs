@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::Signal;
-
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::{ProcessGroup, run};
 
 /// What LACs dial.
 pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -56,10 +56,10 @@ impl Outside {
             let address = Ipv4Addr::from(u32::from(LAC) + next);
             lac.ip(&format!("address add {address}/24 dev eth0"))?;
         }
-        let folder = crate::cleanup::temporary_folder("holdfast-router-")
-            .map_err(|source| LabError::io("temporary folder", source))?;
+        let folder = holdfast_lab::cleanup::temporary_folder("holdfast-router-")
+            .map_err(|source| Error::io("temporary folder", source))?;
         let file = folder.path().join("bird.conf");
-        fs::write(&file, speaker(own, nodes)).map_err(|source| LabError::io(&file, source))?;
+        fs::write(&file, speaker(own, nodes)).map_err(|source| Error::io(&file, source))?;
         let bird = format!(
             "bird -f -c {} -s {}",
             file.display(),
@@ -85,15 +85,13 @@ impl Drop for Outside {
 
 /// The router's own address in the network of the nodes.
 fn own_address(router: &str, nodes: &[Ipv4Addr]) -> Result<Ipv4Addr> {
-    let node = nodes
-        .first()
-        .ok_or_else(|| LabError::unmet("there are no nodes"))?;
+    let node = nodes.first().ok_or_else(|| Error::unmet("there are no nodes"))?;
     let route = on(router, &format!("ip route get {node}"))?;
     let mut words = route.split_whitespace().skip_while(|word| *word != "src");
     words
         .nth(1)
         .and_then(|address| address.parse().ok())
-        .ok_or_else(|| LabError::unmet(format!("the router has no way to the node {node}: {route}")))
+        .ok_or_else(|| Error::unmet(format!("the router has no way to the node {node}: {route}")))
 }
 
 /// Two routers of an ISP in one: it balances over all members that announce an address.

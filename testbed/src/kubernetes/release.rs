@@ -8,16 +8,16 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_dist::image;
+use holdfast_host::command::run;
+use holdfast_host::toolchain::workspace;
+use holdfast_host::{Error, Result};
+use holdfast_lab::helm;
+use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
 
 use super::outside::{ANYCAST, CORE};
 use super::{LABEL, Place};
-use crate::image;
-use crate::lab::error::{LabError, Result};
-use crate::lab::helm;
-use crate::lab::process::run;
-use crate::node_program::PREVIOUS_RELEASE;
-use crate::toolchain::workspace;
 
 /// How the names of our namespaces begin; Kubernetes takes minutes until one is gone, so each run has its own.
 const NAMESPACE: &str = "holdfast-test-";
@@ -56,8 +56,8 @@ impl Release {
     /// Brings two images of the program to the nodes, `holdfast:test-1` and `holdfast:test-2`, and makes room for a release.
     /// With `previous`, the binary of the previous release, that release is installed first.
     pub fn prepare(context: &str, place: &Place, program: &Path, previous: Option<&Path>) -> Result<Self> {
-        let folder = crate::cleanup::temporary_folder("holdfast-kubernetes-")
-            .map_err(|source| LabError::io("temporary folder", source))?;
+        let folder = holdfast_lab::cleanup::temporary_folder("holdfast-kubernetes-")
+            .map_err(|source| Error::io("temporary folder", source))?;
         let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
         for (tag, program) in [("test-1", program), ("test-2", program)]
             .into_iter()
@@ -86,7 +86,7 @@ impl Release {
 
     fn labelled_nodes(&self) -> Result<BTreeMap<String, Ipv4Addr>> {
         let nodes = self.kubectl(&["get", "nodes", "--selector", LABEL, "--output=json"])?;
-        let nodes: Value = serde_json::from_str(&nodes).map_err(LabError::unmet)?;
+        let nodes: Value = serde_json::from_str(&nodes).map_err(Error::unmet)?;
         let address = |node: &Value| {
             let addresses = node["status"]["addresses"].as_array()?;
             let own = addresses.iter().find(|one| one["type"] == "InternalIP")?;
@@ -100,7 +100,7 @@ impl Release {
             .filter_map(address)
             .collect();
         match found.len() {
-            0..3 => Err(LabError::unmet(format!(
+            0..3 => Err(Error::unmet(format!(
                 "{} nodes of the context {} are labelled {LABEL}; three are needed at least",
                 found.len(),
                 self.context
@@ -191,7 +191,7 @@ impl Release {
 
     fn helm(&self, order: &str) -> Result<()> {
         let values = self.folder.path().join("values.json");
-        fs::write(&values, self.values.to_string()).map_err(|source| LabError::io(&values, source))?;
+        fs::write(&values, self.values.to_string()).map_err(|source| Error::io(&values, source))?;
         run(self
             .order(order)
             .arg(self.chart()?)
@@ -235,7 +235,7 @@ impl Release {
         let pod = pod(member);
         let exec = ["exec", &pod, "--container=holdfast", "--", "holdfast"];
         let text = self.kubectl(&[&exec, command, &["--json"]].concat())?;
-        serde_json::from_str(&text).map_err(LabError::unmet)
+        serde_json::from_str(&text).map_err(Error::unmet)
     }
 
     /// Waits until a member says something; a configuration takes the kubelets a minute or two.
@@ -247,7 +247,7 @@ impl Release {
                 return Ok(());
             }
             if Instant::now() > until {
-                return Err(LabError::unmet(format!(
+                return Err(Error::unmet(format!(
                     "member {member} still says {said:?}\n{}",
                     self.kubectl(&["get", "pods", "--output=wide"])?
                 )));

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::limits::COMMAND_VERSION;
+use holdfast_host::Result;
+use holdfast_host::command::run;
+use holdfast_lab::error::expect_that;
 use serde_json::{Value, json};
 
 use super::outside;
 use super::release::{Release, pod};
 use super::stage::Stage;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::process::run;
 
 /// One thing that is done.
 #[derive(Debug)]

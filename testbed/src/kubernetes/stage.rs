@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::command::own_program;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+
 use super::Place;
 use super::outside::{ANYCAST, CORE, LAC, LACS, Outside};
 use super::release::{PASSWORD, Release, SECRET};
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Simulator};
 
 /// How long all calls may take.
 const DIAL: Duration = Duration::from_secs(60);
@@ -70,19 +71,19 @@ impl Stage {
             ..Plan::default()
         };
         let mut simulator =
-            Simulator::spawn_by(outside.lac.command(own_program()), &plan).map_err(LabError::unmet)?;
-        simulator.dial(sessions, Some(50)).map_err(LabError::unmet)?;
+            Simulator::spawn_by(outside.lac.command(own_program()), &plan).map_err(Error::unmet)?;
+        simulator.dial(sessions, Some(50)).map_err(Error::unmet)?;
         let all = u64::from(sessions);
         simulator
             .wait_until("all sessions up", DIAL, |report| report.sessions_open == all)
-            .map_err(LabError::unmet)?;
+            .map_err(Error::unmet)?;
         let ping = Command::Ping {
             interval_ms: PING_MS,
             host: Some(CORE),
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        simulator.ask(&ping).map_err(LabError::unmet)?;
+        simulator.ask(&ping).map_err(Error::unmet)?;
         let mut stage = Self {
             simulator,
             release,
@@ -105,13 +106,13 @@ impl Stage {
     /// Does something to the release, and notes what subscribers see of it.
     pub fn watch(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let begun = Instant::now();
-        self.simulator.ask(&Command::Mark).map_err(LabError::unmet)?;
+        self.simulator.ask(&Command::Mark).map_err(Error::unmet)?;
         action(self)?;
         let seconds = begun.elapsed().as_secs_f64();
         std::thread::sleep(AFTER);
-        let report = self.simulator.report().map_err(LabError::unmet)?;
+        let report = self.simulator.report().map_err(Error::unmet)?;
         let since = report.since_mark.clone().unwrap_or_default();
-        let checked = self.simulator.check(CHECK).map_err(LabError::unmet)?;
+        let checked = self.simulator.check(CHECK).map_err(Error::unmet)?;
         let (lost, renegotiated) = self.before;
         self.before = (report.sessions_lost, report.sessions_renegotiated);
         let seen = Seen {

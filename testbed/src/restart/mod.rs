@@ -12,12 +12,12 @@ mod verdict;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use holdfast_lab::node_program;
+
 pub use moments::{HardMoment, hard_moment};
 pub use stage::{Error, Setting};
 pub use storm::restart_storm;
 pub use verdict::Verdict;
-
-use crate::node_program;
 
 /// Which scenarios to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_lab::load_generator::{Command, HangUp, Moment};
 use rand::RngExt;
 
 use super::stage::{Error, Setting, Stage};
 use super::verdict::Verdict;
-use crate::load_generator::{Command, HangUp, Moment};
 
 /// Subscribers besides the established ones, for the calls of a round.
 const EXTRA: u32 = 200;

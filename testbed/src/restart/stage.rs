@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use holdfast_lab::daemon;
+use holdfast_lab::load_generator::{self, Command, Plan, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, USER};
+use holdfast_lab::stats::Samples;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::verdict::Verdict;
-use crate::daemon;
-use crate::load_generator::{self, Command, Plan, Simulator};
-use crate::node_config::{NodeUnderTest, USER};
-use crate::stats::Samples;
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_lab::load_generator::{Command, HangUp};
 use rand::RngExt;
 
 use super::stage::{Error, Setting, Stage};
 use super::verdict::Verdict;
-use crate::load_generator::{Command, HangUp};
 
 /// Subscribers besides the established ones, for the calls that arrive meanwhile.
 const EXTRA: u32 = 400;

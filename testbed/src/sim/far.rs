@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_lab::caller;
 use holdfast_ppp::{AuthMethod, Cause, IpcpConfig, Link, LinkConfig, Output, Secret, Transition, Verdict};
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, Packet};
@@ -13,7 +14,6 @@ use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId
 
 use super::dice::Dice;
 use super::facts::{Fact, Loss};
-use crate::caller;
 
 /// The first of them; the last octet tells them from the LACs.
 const FIRST: u8 = 200;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use holdfast_lab::caller::{self, Client, v3};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
@@ -15,7 +16,6 @@ use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Sett
 use super::configuration::TUNNEL_SECRET;
 use super::dice::Dice;
 use super::facts::{About, Attempt, CallNumber, Fact, Loss};
-use crate::caller::{self, Client, v3};
 
 /// The subscriber of each LAC that requests outgoing calls.
 const OUTGOING: usize = 3;

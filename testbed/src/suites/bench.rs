@@ -5,12 +5,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_host::toolchain::own_profile;
+
 use super::cargo::transcribe;
 use super::commands::against;
 use super::{Context, Outcome};
 use crate::bench::results::{Document, FORMAT};
 use crate::bench::{BY_KERNEL, Kind, quick_cells};
-use crate::toolchain::own_profile;
 
 /// Two minutes of measurements, on a slow machine.
 const LIMIT: Duration = Duration::from_secs(600);

@@ -5,9 +5,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use holdfast_host::command::describe;
+use holdfast_host::toolchain::{self, own_profile};
+use holdfast_lab::process::ProcessGroup;
+
 use super::{Context, Outcome};
-use crate::lab::process::{ProcessGroup, describe};
-use crate::toolchain::{self, own_profile};
 
 /// A build that has not ended by now never will.
 pub const LIMIT: Duration = Duration::from_secs(1500);

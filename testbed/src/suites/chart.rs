@@ -4,12 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use holdfast_host::command::run as finish;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::helm;
 use serde_json::{Value, json};
 
 use super::{Context, Outcome};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::helm;
-use crate::lab::process::run as finish;
 
 /// The oldest and the newest Kubernetes that the validator knows.
 const VERSIONS: [&str; 2] = ["1.25", "1.37"];
@@ -78,8 +79,8 @@ struct Chart {
 
 impl Chart {
     fn render(&self, helm: &str, values: &Value, more: &[&str]) -> Result<String> {
-        let file = tempfile::NamedTempFile::new().map_err(|source| LabError::io("values", source))?;
-        fs::write(file.path(), values.to_string()).map_err(|source| LabError::io(file.path(), source))?;
+        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
+        fs::write(file.path(), values.to_string()).map_err(|source| Error::io(file.path(), source))?;
         finish(
             Command::new(self.programs.join(helm))
                 .args(["template", "lns", "--namespace", "isp", "--values"])
@@ -92,11 +93,11 @@ impl Chart {
     /// All objects, as the chart renders them with these values.
     fn objects(&self, values: &Value) -> Result<Vec<Value>> {
         let text = self.render("helm", values, &[])?;
-        let file = tempfile::NamedTempFile::new().map_err(|source| LabError::io("manifests", source))?;
-        fs::write(file.path(), text).map_err(|source| LabError::io(file.path(), source))?;
+        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("manifests", source))?;
+        fs::write(file.path(), text).map_err(|source| Error::io(file.path(), source))?;
         let script = "import json, sys, yaml; print(json.dumps([one for one in yaml.safe_load_all(open(sys.argv[1])) if one]))";
         let objects = finish(self.python().args(["-c", script]).arg(file.path()))?;
-        serde_json::from_str(&objects).map_err(LabError::unmet)
+        serde_json::from_str(&objects).map_err(Error::unmet)
     }
 
     fn python(&self) -> Command {
@@ -106,8 +107,8 @@ impl Chart {
     }
 
     fn lint(&self) -> Result<()> {
-        let file = tempfile::NamedTempFile::new().map_err(|source| LabError::io("values", source))?;
-        fs::write(file.path(), values().to_string()).map_err(|source| LabError::io(file.path(), source))?;
+        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
+        fs::write(file.path(), values().to_string()).map_err(|source| Error::io(file.path(), source))?;
         for helm in ["helm", "helm3"] {
             finish(
                 Command::new(self.programs.join(helm))
@@ -206,9 +207,9 @@ impl Chart {
         let file = tempfile::Builder::new()
             .suffix(".yaml")
             .tempfile()
-            .map_err(|source| LabError::io("manifests", source))?;
+            .map_err(|source| Error::io("manifests", source))?;
         let text = self.render("helm", &plain, &[])?;
-        fs::write(file.path(), text).map_err(|source| LabError::io(file.path(), source))?;
+        fs::write(file.path(), text).map_err(|source| Error::io(file.path(), source))?;
         for version in VERSIONS {
             finish(
                 self.python()
@@ -231,7 +232,7 @@ impl Chart {
             let found = objects
                 .iter()
                 .find(|object| object["kind"] == kind && object["metadata"]["name"] == "lns");
-            found.ok_or_else(|| LabError::unmet(format!("there is no {kind} lns")))
+            found.ok_or_else(|| Error::unmet(format!("there is no {kind} lns")))
         };
         let (members, service, budget) = (of("StatefulSet")?, of("Service")?, of("PodDisruptionBudget")?);
         let labels = &members["spec"]["template"]["metadata"]["labels"];
@@ -300,14 +301,14 @@ impl Chart {
         let text = map
             .and_then(|map| map["data"]["holdfast.toml"].as_str())
             .unwrap_or_default();
-        let folder = tempfile::tempdir().map_err(|source| LabError::io("configuration", source))?;
+        let folder = tempfile::tempdir().map_err(|source| Error::io("configuration", source))?;
         for (name, text) in [
             ("holdfast.toml", text),
             ("carrier", "its secret\n"),
             ("radius", "its secret"),
         ] {
             let file = folder.path().join(name);
-            fs::write(&file, text).map_err(|source| LabError::io(&file, source))?;
+            fs::write(&file, text).map_err(|source| Error::io(&file, source))?;
         }
         let check = finish(
             Command::new(program)
@@ -333,9 +334,9 @@ impl Chart {
             .split("```yaml\n")
             .nth(1)
             .and_then(|rest| rest.split("```").next());
-        let file = tempfile::NamedTempFile::new().map_err(|source| LabError::io("values", source))?;
+        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
         fs::write(file.path(), values.unwrap_or_default())
-            .map_err(|source| LabError::io(file.path(), source))?;
+            .map_err(|source| Error::io(file.path(), source))?;
         let rendered = finish(
             Command::new(self.programs.join("helm"))
                 .args(["template", "lns", "--values"])
@@ -374,11 +375,11 @@ impl Chart {
         ];
         for (mistake, words) in mistakes {
             let error = match self.render("helm", &values(), &["--set", mistake]) {
-                Ok(_) => return Err(LabError::unmet(format!("{mistake} is taken"))),
+                Ok(_) => return Err(Error::unmet(format!("{mistake} is taken"))),
                 Err(error) => error.to_string(),
             };
             if let Some(missing) = words.iter().find(|word| !error.contains(**word)) {
-                return Err(LabError::unmet(format!(
+                return Err(Error::unmet(format!(
                     "{mistake}: {missing:?} is not said: {error}"
                 )));
             }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use holdfast_host::toolchain;
 use serde::Deserialize;
 
 use super::purity::relative;
-use crate::toolchain;
 
 const PAGE: &str = "ARCHITECTURE.md";
 

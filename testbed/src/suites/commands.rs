@@ -4,9 +4,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::command::own_program;
+
 use super::cargo::transcribe;
 use super::{Context, Outcome};
-use crate::lab::process::own_program;
 
 const DEMO_LIMIT: Duration = Duration::from_secs(120);
 /// The simulation keeps two cores busy for this long.

@@ -46,7 +46,7 @@ impl Context {
     /// The `holdfast` program. The test command builds it before the first suite starts.
     pub fn node(&self) -> Result<PathBuf, String> {
         self.once("node", || {
-            crate::node_program::find_or_build(None).map_err(|error| error.to_string())
+            holdfast_lab::node_program::find_or_build(None).map_err(|error| error.to_string())
         })
     }
 

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_host::toolchain;
 use serde::Deserialize;
 use spdx::{Expression, LicenseReq, ParseMode};
 
 use super::{Context, Outcome};
-use crate::toolchain;
 
 /// Whoever installs Holdfast may do with it what Apache-2.0 allows.
 const LICENCES: &[&str] = &[

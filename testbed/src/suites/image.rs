@@ -7,13 +7,15 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_dist::image::{self, USER};
+use holdfast_host::apt::install_missing;
+use holdfast_host::command::run as finish;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::process::ProcessGroup;
 use serde_json::{Value, json};
 
 use super::{Context, Outcome};
-use crate::image::{self, USER};
-use crate::lab::apt;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::{ProcessGroup, run as finish};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -50,13 +52,13 @@ pub fn run(context: &Context) -> Outcome {
 }
 
 fn serves(program: &Path, case: &Case) -> Result<()> {
-    apt::install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
-    let folder = crate::cleanup::temporary_folder("holdfast-image-")
-        .map_err(|source| LabError::io("temporary folder", source))?;
+    install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
+    let folder = holdfast_lab::cleanup::temporary_folder("holdfast-image-")
+        .map_err(|source| Error::io("temporary folder", source))?;
     let (folder, image) = (folder.path(), folder.path().join("holdfast.tar"));
     image::build(program, "holdfast:test", &image)?;
     let (layout, bundle) = (folder.join("layout"), folder.join("bundle"));
-    fs::create_dir(&layout).map_err(|source| LabError::io(&layout, source))?;
+    fs::create_dir(&layout).map_err(|source| Error::io(&layout, source))?;
     finish(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout))?;
     finish(
         Command::new("umoci")
@@ -71,8 +73,8 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
         .arg(&bundle)
         .arg(&name)
         .stdin(Stdio::null());
-    let log = fs::File::create(folder.join("log")).map_err(|source| LabError::io("log", source))?;
-    runc.stdout(log.try_clone().map_err(|source| LabError::io("log", source))?)
+    let log = fs::File::create(folder.join("log")).map_err(|source| Error::io("log", source))?;
+    runc.stdout(log.try_clone().map_err(|source| Error::io("log", source))?)
         .stderr(log);
     let mut container = ProcessGroup::spawn(&mut runc)?;
     let judged = judge(&name, case);
@@ -82,14 +84,14 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
     let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
     let ended = judged
         .and(ended)
-        .map_err(|error| LabError::unmet(format!("{error}\n{log}")))?;
+        .map_err(|error| Error::unmet(format!("{error}\n{log}")))?;
     expect_that(ended.success(), || format!("it ended with {ended}\n{log}"))
 }
 
 /// Configuration and data come from outside, as in a pod.
 fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
-    let text = fs::read(config).map_err(|source| LabError::io(config, source))?;
-    let mut all: Value = serde_json::from_slice(&text).map_err(LabError::unmet)?;
+    let text = fs::read(config).map_err(|source| Error::io(config, source))?;
+    let mut all: Value = serde_json::from_slice(&text).map_err(Error::unmet)?;
     let mounts = all["mounts"].as_array().into_iter().flatten();
     let mut mounts: Vec<Value> = mounts
         .filter(|mount| mount["destination"] != "/sys/fs/cgroup")
@@ -107,7 +109,7 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
             _ => Ok(()),
         });
         made.and_then(|()| chown(&source, Some(USER), Some(USER)))
-            .map_err(|error| LabError::io(&source, error))?;
+            .map_err(|error| Error::io(&source, error))?;
         mounts.push(json!({ "destination": format!("/{place}"), "source": source, "type": "bind", "options": ["rbind", "rw"] }));
     }
     all["mounts"] = mounts.into();
@@ -121,7 +123,7 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
     all["linux"]["devices"] =
         json!([{ "path": "/dev/net/tun", "type": "c", "major": 10, "minor": 200, "fileMode": 0o666 }]);
     all["linux"]["resources"]["devices"] = json!([{ "allow": true, "access": "rwm" }]);
-    fs::write(config, all.to_string()).map_err(|source| LabError::io(config, source))
+    fs::write(config, all.to_string()).map_err(|source| Error::io(config, source))
 }
 
 /// It has its interface, and BIRD finds its libraries.
@@ -130,7 +132,7 @@ fn judge(name: &str, case: &Case) -> Result<()> {
     let until = Instant::now() + PATIENCE;
     let ask = || {
         let status = inside(&["/usr/bin/holdfast", "status", "--json"])?;
-        serde_json::from_str::<Value>(&status).map_err(LabError::unmet)
+        serde_json::from_str::<Value>(&status).map_err(Error::unmet)
     };
     let status = loop {
         match ask() {

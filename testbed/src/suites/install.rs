@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::command::{own_program, run};
+use holdfast_host::toolchain::{cargo, own_profile, target_folder};
+use holdfast_lab::node_program;
+
 use super::commands::succeed;
 use super::{Context, Outcome};
-use crate::lab::process::{own_program, run};
-use crate::node_program;
-use crate::toolchain::{cargo, own_profile, target_folder};
 
 const BUILD_LIMIT: Duration = Duration::from_secs(900);
 const DEMO_LIMIT: Duration = Duration::from_secs(120);

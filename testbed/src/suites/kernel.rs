@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::apt::install_missing;
+use holdfast_lab::emulated::Machine;
+
 use super::cargo::transcribe;
 use super::unit::{self, TestRun};
 use super::{Context, Outcome};
-use crate::lab::emulated::Machine;
-use crate::lab::{apt, process};
 
 const OBJECT: &str = "fast.bpf.o";
 const COMPILER: &[(&str, &str)] = &[
@@ -48,10 +49,10 @@ pub fn run(context: &Context) -> Outcome {
 
 /// The object is what Debian 12's compiler makes of its source, octet for octet.
 fn compile_anew(folder: &Path) -> Result<(), Box<dyn Error>> {
-    apt::install_missing(COMPILER)?;
+    install_missing(COMPILER)?;
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
-    process::run(Command::new(folder.join("build.sh")).arg(&object))?;
+    holdfast_host::command::run(Command::new(folder.join("build.sh")).arg(&object))?;
     match fs::read(object)? == fs::read(folder.join(OBJECT))? {
         true => Ok(()),
         false => Err("its source compiles to another one: run node/bpf/build.sh on Debian 12".into()),

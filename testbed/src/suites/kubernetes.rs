@@ -1,9 +1,10 @@
 //! The chart on a real Kubernetes, if one is given.
 
+use holdfast_host::Error;
+use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
+
 use super::{Context, Outcome};
 use crate::kubernetes;
-use crate::lab::error::LabError;
-use crate::node_program::{PREVIOUS_RELEASE, build_release};
 
 /// Of all scenarios these run in every test.
 const SHORT: [&str; 3] = ["call", "image", "pod"];
@@ -16,7 +17,7 @@ pub fn run(context: &Context) -> Outcome {
             false => SHORT.map(str::to_owned).to_vec(),
         };
         let previous = context.long.then(|| build_release(PREVIOUS_RELEASE)).transpose();
-        let played = previous.map_err(LabError::unmet).and_then(|previous| {
+        let played = previous.map_err(Error::unmet).and_then(|previous| {
             kubernetes::play(&context.kubernetes, node, previous.as_deref(), SESSIONS, &names)
         });
         let seen = match played {

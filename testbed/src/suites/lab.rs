@@ -3,14 +3,16 @@
 use std::thread;
 use std::time::Duration;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::behind::Transfer;
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab};
+
 use super::parallel::{LabTest, run_all};
 use super::{Context, Outcome};
-use crate::lab::behind::Transfer;
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab};
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -110,6 +112,6 @@ fn start_lns(lab: &Lab) -> Result<Guest> {
          xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >/share/xl2tpd.log 2>&1 &\n\
          until [ -p /run/xl2tpd/control ]; do sleep 0.05; done",
         )
-        .map_err(|error| LabError::unmet(format!("{error}\n{}", guest.read("xl2tpd.log"))))?;
+        .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("xl2tpd.log"))))?;
     Ok(guest)
 }

@@ -11,10 +11,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::toolchain::{cargo, target_folder};
+
 use super::cargo::{LIMIT, transcribe};
 use super::{Context, Outcome};
-use crate::lab::process;
-use crate::toolchain::{cargo, target_folder};
 
 /// The suite's name. It runs only with `--long` or `--only`.
 pub const NAME: &str = "libraries";
@@ -193,7 +193,8 @@ impl Scratch<'_> {
 
     fn git(&self, arguments: &[&str]) -> Result<String, String> {
         let mut git = Command::new("git");
-        process::run(git.args(arguments).current_dir(self.workspace)).map_err(|error| error.to_string())
+        holdfast_host::command::run(git.args(arguments).current_dir(self.workspace))
+            .map_err(|error| error.to_string())
     }
 }
 

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use holdfast_host::command::{own_program, run};
+use holdfast_host::port::unused_port;
+use holdfast_lab::apt;
+use holdfast_lab::http::get;
+use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
+
 use super::{Context, Outcome};
-use crate::daemon::unused_port;
-use crate::lab::apt;
-use crate::lab::http::get;
-use crate::lab::process::{own_program, run};
-use crate::load_generator::{Plan, Simulator};
-use crate::node_config::{NodeUnderTest, Settings, USER};
 
 const SESSIONS: u32 = 20;
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -6,9 +6,10 @@ use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::Instant;
 
+use holdfast_host::Result;
+use holdfast_lab::image::Image;
+
 use super::Outcome;
-use crate::lab::error::Result;
-use crate::lab::image::Image;
 
 /// Guests at once on two cores; more cores carry one more.
 const GUESTS_AT_ONCE: usize = 3;

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use holdfast_host::command::on_path;
+use holdfast_host::toolchain::cargo;
+
 use super::cargo::transcribe;
 use super::{Context, Outcome};
-use crate::lab::process::on_path;
-use crate::toolchain::cargo;
 
 const LIMIT: Duration = Duration::from_secs(600);
 

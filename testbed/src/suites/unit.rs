@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
+use holdfast_host::toolchain::{self, own_profile};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::cargo::{LIMIT, cargo, transcribe};
 use super::parallel::side_by_side;
 use super::{Context, Failure, Outcome};
-use crate::toolchain::{self, own_profile};
 
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
 const REAL_TIME: [&str; 5] = [

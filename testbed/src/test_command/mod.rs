@@ -10,11 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-pub use progress::Progress;
+use holdfast_host::apt::install_missing;
+use holdfast_host::toolchain;
+use holdfast_lab::cleanup;
 
-use crate::lab::{apt, cleanup};
+use crate::kubernetes;
 use crate::suites::{self, Context, KUBERNETES, Suite};
-use crate::{kubernetes, toolchain};
+
+pub use progress::Progress;
 
 /// Programs that the suites call and the packages that bring them.
 const NEEDED: &[(&str, &str)] = &[
@@ -112,15 +115,12 @@ fn prepare() -> Result<()> {
     if !nix::unistd::Uid::effective().is_root() {
         return Err("the tests create network namespaces and install packages; run them as root".into());
     }
-    cleanup::install().map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    Ok(apt::install_missing(NEEDED)?)
+    cleanup::install_for_namespaces().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    Ok(install_missing(NEEDED)?)
 }
 
 fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
-    let (start, scratch) = (
-        Instant::now(),
-        crate::cleanup::temporary_folder("holdfast-test-")?,
-    );
+    let (start, scratch) = (Instant::now(), cleanup::temporary_folder("holdfast-test-")?);
     let context = arguments.context(scratch.path(), arguments.progress()?);
     // Later, another suite may hold cargo's lock for minutes.
     context.node()?;

@@ -1,13 +1,12 @@
 //! Lets `test --long` resume: a step that has passed is not run again until a file in the workspace changes.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use holdfast_host::toolchain::{target_folder, workspace};
 use md5::{Digest, Md5};
 
 use crate::suites::Outcome;
-use crate::toolchain::{target_folder, workspace};
 
 /// The steps that have passed. Each is a file with the number of its tests.
 #[derive(Clone, Debug, Default)]

@@ -1,18 +1,18 @@
 //! Runs each suite in a process of its own, so that suites can run side by side with separate output, priority and CPU time.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::mpsc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
+use holdfast_host::command::own_program;
+use holdfast_lab::process::ProcessGroup;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
 use super::report::Finished;
 use super::schedule::Schedule;
-use crate::lab::process::{ProcessGroup, own_program};
 use crate::suites::cargo::transcribe;
 use crate::suites::{Context, Load, Outcome, Suite};
 

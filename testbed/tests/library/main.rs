@@ -6,7 +6,8 @@ mod world;
 
 use std::time::Duration;
 
-use holdfast_testbed::load_generator::{Authentication, HangUp, Impairment, Plan};
+use holdfast_lab::load_generator::{Authentication, HangUp, Impairment, Plan};
+
 use world::World;
 
 const BAD: Impairment = Impairment {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_testbed::load_generator::{Checked, Event, Fleet, Link, Plan, Report, Transmit};
+use holdfast_lab::load_generator::{Checked, Event, Fleet, Link, Plan, Report, Transmit};
 
 use crate::lns::{Lns, Reply};
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast::lns::handover::Phase;
 use holdfast::metrics::Counter;
+use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
-use holdfast_testbed::caller::Client;
 
 use crate::gate::online;
 use crate::seconds;

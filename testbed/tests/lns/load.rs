@@ -3,8 +3,8 @@
 //! With the retransmissions of RFC 2661 §5.8 (a message is given up after 31 s, six tries) and of PPP (ten tries) nearly all succeed.
 //! What fails must have failed by exhausted retransmissions alone.
 
+use holdfast_lab::caller::{Call, ScriptedLac};
 use holdfast_protocol::CloseReason;
-use holdfast_testbed::caller::{Call, ScriptedLac};
 
 use crate::seconds;
 use crate::world::{Impairment, World};

@@ -3,6 +3,7 @@
 use holdfast::aaa::radius::Builder;
 use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
 use holdfast::aaa::radius::dictionary::{Code, attribute};
+use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
@@ -11,7 +12,6 @@ use crate::forward::mocks::{Accepting, Lns};
 use crate::forward::peers::{self, lac, request, until_why_says};
 use crate::forward::sessions;
 use crate::radius::SECRET;
-use crate::simulated_lac::Client;
 use crate::site::{Daemon, Site};
 
 const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);

@@ -8,10 +8,12 @@ use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
 
+use holdfast_host::command::run;
 use serde::Serialize;
 use socket2::SockRef;
 
@@ -19,7 +21,6 @@ use super::anchored::Kind;
 use super::anchored::bed::{Bed, CORE, LNS};
 use super::anchored::lac::{self, Lac};
 use super::{cores, packet};
-use crate::lab::process::run;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -14,11 +14,12 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
 use std::process::Command;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::cleanup::ChangedSetting;
+use holdfast_lab::namespace::Namespace;
+
 use super::counter::Counter;
-use crate::cleanup::ChangedSetting;
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
 
 /// The server's address for LACs.
 pub const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 72, 0, 1), 1701);
@@ -186,7 +187,7 @@ pub(super) fn sysctl() -> Result<()> {
         ("ipv4/conf/all/send_redirects", "0"),
     ] {
         let path = format!("/proc/sys/net/{path}");
-        fs::write(&path, value).map_err(|source| LabError::io(&path, source))?;
+        fs::write(&path, value).map_err(|source| Error::io(&path, source))?;
     }
     Ok(())
 }
@@ -202,7 +203,7 @@ pub(super) fn raise_buffers() -> Result<Vec<ChangedSetting>> {
     let raise = |name: &str| {
         let path = PathBuf::from(format!("/proc/sys/net/core/{name}"));
         ChangedSetting::new(path.clone(), &SOCKET_BUFFER.to_string())
-            .map_err(|source| LabError::io(&path, source))
+            .map_err(|source| Error::io(&path, source))
     };
     BUFFER_SETTINGS.into_iter().map(raise).collect()
 }

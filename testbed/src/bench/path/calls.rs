@@ -2,6 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, Report, Simulator};
+use holdfast_lab::node_config::{Settings, USER};
+
 use super::bed::{Bed, FIRST_SUBSCRIBER, LACS};
 use super::cell::Cell;
 use super::cores::Cores;
@@ -12,9 +17,6 @@ use super::server::{Kind, Server};
 use super::sessions::{Layout, Sessions};
 use super::stand::{CALLS, lower, reading};
 use crate::bench::radius::Radius;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::load_generator::{Command, Report, Simulator};
-use crate::node_config::{Settings, USER};
 
 /// Sessions that are set up.
 const SESSIONS: u32 = 10_000;
@@ -75,28 +77,23 @@ fn measure(
             })?;
             std::thread::sleep(POLL);
         }
-        Ok::<_, LabError>(Instant::now())
+        Ok::<_, Error>(Instant::now())
     };
     wait_for_starts(open)?;
-    simulator
-        .ask(&Command::ResetMeasurements)
-        .map_err(LabError::unmet)?;
+    simulator.ask(&Command::ResetMeasurements).map_err(Error::unmet)?;
     let (ran, others) = (cpu::ran(server.pid())?, cpu::Cores::now(&cores.others)?);
     let begun = Instant::now();
     simulator
         .dial(SESSIONS, Some(CONCURRENCY))
-        .map_err(LabError::unmet)?;
+        .map_err(Error::unmet)?;
     let accounted = wait_for_starts(open + SESSIONS)?;
     let all_open = |report: &Report| report.sessions_open == u64::from(open + SESSIONS);
     let report = simulator
         .wait_until("the end of the setup", PATIENCE, all_open)
-        .map_err(LabError::unmet)?;
+        .map_err(Error::unmet)?;
     let ran = cpu::ran(server.pid())?.saturating_sub(ran);
     let others = cpu::Cores::now(&cores.others)?.busy_since(others);
-    let silent = simulator
-        .check(PATIENCE)
-        .map_err(LabError::unmet)?
-        .sessions_silent();
+    let silent = simulator.check(PATIENCE).map_err(Error::unmet)?.sessions_silent();
     expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
 
     let note = match (server, radius) {

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
+use holdfast_host::{Error, Result};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
-
-use crate::lab::error::{LabError, Result};
 
 /// A division of the cores that this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +47,7 @@ impl fmt::Display for Cores {
 
 /// The cores that the calling thread may use.
 pub fn allowed() -> Result<Vec<usize>> {
-    let set = sched_getaffinity(Pid::from_raw(0)).map_err(|error| LabError::io("cores", error.into()))?;
+    let set = sched_getaffinity(Pid::from_raw(0)).map_err(|error| Error::io("cores", error.into()))?;
     Ok((0..CpuSet::count())
         .filter(|core| set.is_set(*core).unwrap_or(false))
         .collect())
@@ -63,11 +62,10 @@ pub fn pin(cores: &[usize]) -> Result<()> {
 pub fn pin_thread(thread: u32, cores: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
-        set.set(*core)
-            .map_err(|error| LabError::io("cores", error.into()))?;
+        set.set(*core).map_err(|error| Error::io("cores", error.into()))?;
     }
     sched_setaffinity(Pid::from_raw(thread.cast_signed()), &set)
-        .map_err(|error| LabError::io("pinning", error.into()))
+        .map_err(|error| Error::io("pinning", error.into()))
 }
 
 #[cfg(test)]

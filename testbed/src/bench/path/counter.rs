@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{Read, Seek};
 use std::sync::Mutex;
 
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
 
 /// Ethernet, IPv4 and UDP.
 pub const OUTER_HEADERS: u64 = 14 + 20 + 8;
@@ -50,7 +50,7 @@ impl Counter {
         let path = "/proc/thread-self/net/dev";
         let file = namespace.enter(|| File::open(path))?;
         Ok(Self {
-            file: Mutex::new(file.map_err(|source| LabError::io(path, source))?),
+            file: Mutex::new(file.map_err(|source| Error::io(path, source))?),
             interface: interface.to_owned(),
         })
     }
@@ -60,9 +60,9 @@ impl Counter {
         let mut file = self.file.lock().expect("nobody panics with it");
         file.rewind()
             .and_then(|()| file.read_to_string(&mut text))
-            .map_err(|source| LabError::io("/proc/net/dev", source))?;
+            .map_err(|source| Error::io("/proc/net/dev", source))?;
         parse(&text, &self.interface)
-            .ok_or_else(|| LabError::unmet(format!("no interface {} in /proc/net/dev", self.interface)))
+            .ok_or_else(|| Error::unmet(format!("no interface {} in /proc/net/dev", self.interface)))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::lab::error::{LabError, Result};
+use holdfast_host::{Error, Result};
 
 /// USER_HZ, which is 100 on every machine that Linux supports here.
 const TICKS_A_SECOND: f64 = 100.0;
@@ -21,11 +21,11 @@ pub struct Used {
 impl Used {
     /// Up to now.
     pub fn now(pid: u32) -> Result<Self> {
-        let read = |path: String| fs::read_to_string(&path).map_err(|source| LabError::io(&path, source));
+        let read = |path: String| fs::read_to_string(&path).map_err(|source| Error::io(&path, source));
         let (user, system) = process(&read(format!("/proc/{pid}/stat"))?)
-            .ok_or_else(|| LabError::unmet("no times in /proc/PID/stat"))?;
+            .ok_or_else(|| Error::unmet("no times in /proc/PID/stat"))?;
         let machine =
-            machine(&read("/proc/stat".into())?).ok_or_else(|| LabError::unmet("no times in /proc/stat"))?;
+            machine(&read("/proc/stat".into())?).ok_or_else(|| Error::unmet("no times in /proc/stat"))?;
         Ok(Self {
             user,
             system,
@@ -45,8 +45,8 @@ impl Used {
 /// How urgent this process is, from -20 to 19 (nice(1)).
 pub fn own_niceness() -> Result<i32> {
     let path = "/proc/self/stat";
-    let stat = fs::read_to_string(path).map_err(|source| LabError::io(path, source))?;
-    niceness(&stat).ok_or_else(|| LabError::unmet("no niceness in /proc/self/stat"))
+    let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
+    niceness(&stat).ok_or_else(|| Error::unmet("no niceness in /proc/self/stat"))
 }
 
 fn niceness(stat: &str) -> Option<i32> {
@@ -57,7 +57,7 @@ fn niceness(stat: &str) -> Option<i32> {
 /// How long the threads of a process have run, to the nanosecond.
 pub fn ran(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/task");
-    let threads = fs::read_dir(&path).map_err(|source| LabError::io(&path, source))?;
+    let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
     // A thread that has just ended is missed by as much as it ran.
     let stats = threads
         .flatten()
@@ -77,7 +77,7 @@ impl Cores {
     /// Up to now.
     pub fn now(cores: &[usize]) -> Result<Self> {
         let path = "/proc/stat";
-        let stat = fs::read_to_string(path).map_err(|source| LabError::io(path, source))?;
+        let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
         Ok(of_cores(&stat, cores))
     }
 

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::NodeUnderTest;
 use ipnet::Ipv6Net;
 
 use super::bed::{Bed, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
@@ -14,9 +18,6 @@ use super::server::Server;
 use super::sessions::Subscriber;
 use super::stand::{RATE, Stand, higher, lower, reading};
 use super::wheel::{self, Load, Member, Threads, Turned};
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::node_config::NodeUnderTest;
 
 /// Measures a server with its sessions.
 pub fn measure(stand: &Stand<'_>, wheel: &Wheel) -> Result<Vec<Reading>> {
@@ -56,7 +57,7 @@ pub fn move_to_ipv6<'a>(
     members: impl IntoIterator<Item = &'a mut Member>,
     node: &NodeUnderTest,
 ) -> Result<()> {
-    let sessions = node_api::sessions(&node.socket()).map_err(LabError::unmet)?;
+    let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
     let prefixes = sessions.iter().filter_map(|session| {
         let prefix: Ipv6Net = session.link_prefix.as_ref()?.parse().ok()?;
         Some(((session.tunnel_id, session.session_id), prefix))
@@ -65,7 +66,7 @@ pub fn move_to_ipv6<'a>(
     for member in members {
         let ids = member.ids.map(|ids| (ids.peer_tunnel, ids.peer_session));
         let prefix = ids.and_then(|ids| prefixes.get(&ids));
-        let prefix = prefix.ok_or_else(|| LabError::unmet("a session has no IPv6"))?;
+        let prefix = prefix.ok_or_else(|| Error::unmet("a session has no IPv6"))?;
         member.address = Ipv6Addr::from_bits(prefix.network().to_bits() | 1).into();
     }
     Ok(())
@@ -79,7 +80,7 @@ pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
     let Server::Holdfast(node) = server else {
         return Ok(None);
     };
-    let status = node_api::status(&node.socket()).map_err(LabError::unmet)?;
+    let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
     let Some(fast) = status.fast_path else {
         return Ok(None);
     };

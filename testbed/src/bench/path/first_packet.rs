@@ -3,11 +3,13 @@
 use std::net::{SocketAddr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+
 use super::bed::{Bed, CORE, SERVER};
 use super::lanes::{CORE_PORT, SUBSCRIBER_PORT};
 use super::packet::{HEADERS, data_message, udp};
 use super::sessions::Sessions;
-use crate::lab::error::{LabError, Result, expect_that};
 
 const PAYLOAD: &[u8] = b"one packet that is looked at in full";
 /// Behind the pings of a hundred thousand sessions a packet may be lost.
@@ -24,11 +26,11 @@ pub fn overhead(bed: &Bed, sessions: &Sessions) -> Result<usize> {
 }
 
 fn look(bed: &Bed, sessions: &Sessions) -> Result<usize> {
-    let io = |source| LabError::io("the packet that is looked at", source);
+    let io = |source| Error::io("the packet that is looked at", source);
     let subscriber = sessions
         .subscribers
         .first()
-        .ok_or_else(|| LabError::unmet("no session is up"))?;
+        .ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let core = bed
         .core
@@ -66,5 +68,5 @@ fn look(bed: &Bed, sessions: &Sessions) -> Result<usize> {
     })?;
     length
         .checked_sub(HEADERS + PAYLOAD.len())
-        .ok_or_else(|| LabError::unmet("the LAC got a packet without headers"))
+        .ok_or_else(|| Error::unmet("the LAC got a packet without headers"))
 }

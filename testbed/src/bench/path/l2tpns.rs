@@ -1,9 +1,10 @@
 //! l2tpns as the peer to measure against, with a RADIUS server that lets everybody in.
 
+use holdfast_host::Result;
+use holdfast_lab::l2tpns;
+
 use super::bed::{Bed, FIRST_SUBSCRIBER, SERVER};
 use crate::bench::radius::{self, Radius};
-use crate::lab::error::Result;
-use crate::lab::l2tpns;
 
 /// A running l2tpns with its RADIUS server; both end when dropped.
 #[derive(Debug)]

@@ -7,6 +7,11 @@
 
 use std::net::{SocketAddr, SocketAddrV4, UdpSocket};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::CallIds;
+use holdfast_lab::namespace::Namespace;
+
 use super::bed::{Bed, SERVER, SINK};
 use super::cell::{Direction, Sending, Size};
 use super::load::{Lane, Load, Message};
@@ -14,9 +19,6 @@ use super::packet::{ENCAPSULATION, HEADERS, data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
 use super::udp::Path;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::namespace::Namespace;
-use crate::load_generator::CallIds;
 
 /// The port that subscribers have.
 pub const SUBSCRIBER_PORT: u16 = 4000;
@@ -122,9 +124,9 @@ pub fn bare_path<'a>(
             let address = lacs[0]
                 .load
                 .local_addr()
-                .map_err(|error| LabError::io("a LAC", error))?;
+                .map_err(|error| Error::io("a LAC", error))?;
             let SocketAddr::V4(to) = address else {
-                return Err(LabError::unmet("the LACs have IPv4 addresses"));
+                return Err(Error::unmet("the LACs have IPv4 addresses"));
             };
             (&bed.core, to, &bed.at_lac)
         }
@@ -170,7 +172,7 @@ fn up_lanes(lacs: &[LacSockets], subscribers: &[Subscriber], shape: Shape) -> Re
         let socket = lac
             .load
             .try_clone()
-            .map_err(|source| LabError::io("a LAC's socket", source))?;
+            .map_err(|source| Error::io("a LAC's socket", source))?;
         lanes.push(Lane {
             socket,
             messages: messages(&own, shape, |subscriber, octets| Message {
@@ -235,7 +237,7 @@ fn messages(
 /// A socket to send from in the core or as a LAC that nobody knows.
 fn sender(namespace: &Namespace, port: Option<u16>) -> Result<UdpSocket> {
     let bound = namespace.enter(|| UdpSocket::bind(("0.0.0.0", port.unwrap_or(0))))?;
-    bound.map_err(|source| LabError::io("a socket in the core", source))
+    bound.map_err(|source| Error::io("a socket in the core", source))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::net::{SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::bed::{Bed, CORE, PROBED, SERVER};
@@ -13,7 +14,6 @@ use super::cores;
 use super::packet::{data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::PROBE_TOS;
-use crate::lab::error::{LabError, Result};
 
 /// Probes a second.
 const PACE: u64 = 1000;
@@ -71,11 +71,11 @@ pub fn measure(
 }
 
 fn way(bed: &Bed, sessions: &Sessions, direction: Direction) -> Result<Way> {
-    let io = |source| LabError::io("the probes' sockets", source);
+    let io = |source| Error::io("the probes' sockets", source);
     let subscriber = *sessions
         .subscribers
         .first()
-        .ok_or_else(|| LabError::unmet("no session is up"))?;
+        .ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let host = match direction {
         Direction::Up => PROBED,
@@ -116,7 +116,7 @@ fn uplink(subscriber: &Subscriber, number: u64) -> Vec<u8> {
 
 /// The delay of each of so many probes; absent: lost.
 fn probe(way: &Way, count: usize) -> Result<Vec<Option<Duration>>> {
-    let io = |source| LabError::io("a probe", source);
+    let io = |source| Error::io("a probe", source);
     let mut sent: Vec<Instant> = Vec::with_capacity(count);
     let mut delays = vec![None; count];
     let mut buffer = [0; 2048];
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_probe_carries_its_number_last() {
         let subscriber = Subscriber {
-            ids: crate::load_generator::CallIds {
+            ids: holdfast_lab::load_generator::CallIds {
                 is_v3: false,
                 lac: 0,
                 tunnel: 1,

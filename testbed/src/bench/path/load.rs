@@ -6,13 +6,13 @@ use std::os::fd::AsRawFd;
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
 use nix::cmsg_space;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::socket::{ControlMessage, MsgFlags, MultiHeaders, SockaddrIn, sendmmsg};
 use nix::sys::time::TimeVal;
 
 use super::cores;
-use crate::lab::error::{LabError, Result};
 
 /// Messages in one sendmmsg at most, single datagrams: a router's train on one link is no longer.
 const BATCH: usize = 16;
@@ -214,7 +214,7 @@ impl<'a> Sender<'a> {
             Ok(results) => results.count(),
             // The queue is full for a moment.
             Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::ENOBUFS) => 0,
-            Err(error) => return Err(LabError::io("sendmmsg", error.into())),
+            Err(error) => return Err(Error::io("sendmmsg", error.into())),
         };
         let octets = slices[..count].iter().map(|slice| slice[0].len() as u64).sum();
         lane.next = (lane.next + count) % lane.slices.len();

@@ -3,10 +3,11 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::next_lns;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+
 use super::bed::{Bed, CORE};
-use crate::lab::error::{LabError, Result};
-use crate::next_lns;
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// Where it listens.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
@@ -25,8 +26,8 @@ pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
         ..next_lns::settings(&bed.core, ADDRESS, CORE)
     };
     let mut node =
-        NodeUnderTest::with(program, &settings).map_err(|source| LabError::io("configuration", source))?;
-    node.daemon.start().map_err(LabError::unmet)?;
+        NodeUnderTest::with(program, &settings).map_err(|source| Error::io("configuration", source))?;
+    node.daemon.start().map_err(Error::unmet)?;
     Ok(node)
 }
 
@@ -35,7 +36,7 @@ pub struct Asleep<'a>(&'a NodeUnderTest);
 
 impl<'a> Asleep<'a> {
     pub fn new(node: &'a NodeUnderTest) -> Result<Self> {
-        node.daemon.freeze().map_err(LabError::unmet)?;
+        node.daemon.freeze().map_err(Error::unmet)?;
         Ok(Self(node))
     }
 }

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use holdfast_host::apt::install_missing;
+use holdfast_host::{Error, Result};
+use holdfast_lab::{cleanup, l2tpns};
+
 use super::cell::{self, Sending};
 use super::results::{Document, FORMAT, Machine, Results, comparisons};
-use super::run::{self, Plan};
+use super::run::Plan;
 use super::server::Kind;
 use super::table;
 use super::udp::Times;
-use crate::lab::error::{LabError, Result};
-use crate::lab::{apt, cleanup, l2tpns, process};
 
 /// Programs that the bench calls and the packages that bring them.
 const NEEDED: &[(&str, &str)] = &[
@@ -65,12 +67,12 @@ impl PathOptions {
     /// Measures and prints; `json` is the file for the results.
     pub fn run(&self, program: &Path, json: Option<&Path>) -> Result<ExitCode> {
         if !nix::unistd::Uid::effective().is_root() {
-            return Err(LabError::unmet(
+            return Err(Error::unmet(
                 "the data path is measured in network namespaces: run the bench as root",
             ));
         }
-        cleanup::install().map_err(|source| LabError::io("signals", source))?;
-        apt::install_missing(NEEDED)?;
+        cleanup::install_for_namespaces().map_err(|source| Error::io("signals", source))?;
+        install_missing(NEEDED)?;
         let plan = self.plan(program);
         let versions = versions(&plan)?;
         let (results, settings) = run::run(&plan)?;
@@ -79,7 +81,7 @@ impl PathOptions {
         if let Some(file) = json {
             let document = document(results, settings, versions);
             let text = serde_json::to_string_pretty(&document).expect("a document is plain data");
-            fs::write(file, text).map_err(|source| LabError::io(file, source))?;
+            fs::write(file, text).map_err(|source| Error::io(file, source))?;
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -113,7 +115,7 @@ impl PathOptions {
 fn versions(plan: &Plan) -> Result<Vec<(Kind, String)>> {
     let mut versions = Vec::new();
     if plan.servers.contains(&Kind::Holdfast) {
-        let text = process::run(Command::new(&plan.program).arg("--version"))?;
+        let text = holdfast_host::command::run(Command::new(&plan.program).arg("--version"))?;
         versions.push((Kind::Holdfast, text.trim().to_owned()));
     }
     if plan.servers.contains(&Kind::L2tpns) {

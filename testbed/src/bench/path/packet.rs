@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4, SocketAddrV6};
 
-use crate::load_generator::{CallIds, PROTOCOL_IPV4, split_frame};
+use holdfast_lab::load_generator::{CallIds, PROTOCOL_IPV4, split_frame};
 
 const IP_HEADER: usize = 20;
 const IPV6_HEADER: usize = 40;

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
 use nix::cmsg_space;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn, recvmsg, sendmsg};
@@ -20,8 +22,6 @@ use tun_rs::{DeviceBuilder, IDEAL_BATCH_SIZE, SyncDevice, VIRTIO_NET_HDR_LEN};
 use super::coalesce::{self, Run, first_run};
 use super::cores;
 use super::packet::{ENCAPSULATION, inner_packet};
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
 
 /// Octets of a super-packet, and of a burst.
 const SUPER_PACKET: usize = 65_535;
@@ -54,7 +54,7 @@ pub struct Pump {
 impl Pump {
     /// Makes the device `name` and starts a thread for each direction on these cores.
     pub fn start(namespace: &Namespace, name: &str, ends: Ends, places: [usize; 2]) -> Result<Self> {
-        let io = |source| LabError::io("the pump", source);
+        let io = |source| Error::io("the pump", source);
         let device = namespace.enter(|| {
             DeviceBuilder::new()
                 .name(name)
@@ -93,7 +93,7 @@ impl Pump {
             .swap_remove(position)
             .join()
             .expect("a pump does not panic");
-        outcome.map_err(|source| LabError::io("the pump", source))
+        outcome.map_err(|source| Error::io("the pump", source))
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+
 use super::cpu::Used;
 use super::udp::Path;
-use crate::lab::error::{LabError, Result};
 
 /// The load begins before the measurement, so that the burst has passed and the queue is full.
 const BEFORE: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub fn measure(path: &Path<'_>, octets: usize, allowed: f64, server: u32) -> Res
         let used = Used::now(server)?.since(used);
         let sent = load.join().expect("a generator does not panic")?;
         if (sent.datagrams as f64 / sent.seconds) < offered * 0.97 {
-            return Err(LabError::unmet(format!(
+            return Err(Error::unmet(format!(
                 "the generator reaches less than {offered:.0} packets/s"
             )));
         }

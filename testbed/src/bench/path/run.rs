@@ -3,23 +3,21 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::node_config::Settings;
+
 use super::bed::{Bed, LACS};
-use super::calls;
 use super::cell::{Cell, L2TPNS_CROWD, Size, Stage, UNREACHED};
 use super::cores::{self, Cores};
-use super::fast;
 use super::lanes::{self, Shape};
-use super::next_lns;
 use super::results::{Reading, Results};
 use super::server::{Kind, Server, policy, rules};
 use super::sessions::{Layout, Sessions};
 use super::stand::{RATE, Stand, reading, tcp_reading};
 use super::table::{label, short};
-use super::tcp;
 use super::udp::{self, Times};
 use super::wheel::Threads;
-use crate::lab::error::{LabError, Result};
-use crate::node_config::Settings;
+use super::{calls, fast, next_lns, tcp};
 
 /// Octets of an ARP or two, which may pass by while packets are counted.
 const STRAYS: u64 = 200;
@@ -136,7 +134,7 @@ fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut 
     let lacs = bed
         .lac
         .enter(|| super::steering::LacSockets::bind(super::bed::lac_address(0).into()))?;
-    let lacs = [lacs.map_err(|source| LabError::io("a LAC's sockets", source))?];
+    let lacs = [lacs.map_err(|source| Error::io("a LAC's sockets", source))?];
     bed.set_far_offload(false)?;
     for cell in &stage.cells {
         let Cell::Udp {
@@ -196,7 +194,7 @@ fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
         }
         found = format!("sent {} octets at leisure, counted {counted}", sent.payload);
     }
-    Err(LabError::unmet(found))
+    Err(Error::unmet(found))
 }
 
 /// One server once through all cells of a stage.

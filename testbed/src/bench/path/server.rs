@@ -4,13 +4,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::{Deserialize, Serialize};
 
 use super::bed::{Bed, POOL, SERVER};
 use super::cores::Cores;
 use super::l2tpns::L2tpns;
-use crate::lab::error::{LabError, Result};
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// Follows the one user: a policy with this rate, Mbit/s.
 pub fn policy(rate: u32) -> String {
@@ -116,7 +116,7 @@ impl Server {
                 holdfast(bed, &list, settings, program).map(Self::Holdfast)
             }
             Kind::L2tpns => L2tpns::start(bed, &list).map(Self::L2tpns),
-            Kind::Bare | Kind::Kernel => Err(LabError::unmet("a bare forwarder takes no calls")),
+            Kind::Bare | Kind::Kernel => Err(Error::unmet("a bare forwarder takes no calls")),
         }
     }
 
@@ -146,7 +146,7 @@ fn holdfast(bed: &Bed, cores: &str, settings: Settings, program: &Path) -> Resul
         ..settings
     };
     let mut node =
-        NodeUnderTest::with(program, &settings).map_err(|source| LabError::io("configuration", source))?;
-    node.daemon.start().map_err(LabError::unmet)?;
+        NodeUnderTest::with(program, &settings).map_err(|source| Error::io("configuration", source))?;
+    node.daemon.start().map_err(Error::unmet)?;
     Ok(node)
 }

@@ -3,11 +3,13 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{CallIds, Command, Plan, Simulator};
+use holdfast_lab::node_config::USER;
+
 use super::bed::{Bed, CORE, SERVER, lac_address};
 use super::steering::LacSockets;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::load_generator::{CallIds, Command, Plan, Simulator};
-use crate::node_config::USER;
 
 /// How long the sessions may take to come up.
 const DIAL_LIMIT: Duration = Duration::from_secs(120);
@@ -63,25 +65,25 @@ impl Sessions {
                 .map(|lac| LacSockets::bind(lac_address(lac).into()))
                 .collect::<std::io::Result<Vec<_>>>()
         })?;
-        let sockets = bound.map_err(|source| LabError::io("the LACs' sockets", source))?;
+        let sockets = bound.map_err(|source| Error::io("the LACs' sockets", source))?;
         let theirs = sockets
             .iter()
             .map(|lac| lac.simulator.try_clone())
             .collect::<std::io::Result<Vec<UdpSocket>>>()
-            .map_err(|source| LabError::io("the LACs' sockets", source))?;
+            .map_err(|source| Error::io("the LACs' sockets", source))?;
         let plan = Plan {
             target: SERVER.into(),
             lacs: layout.lacs,
             tunnels: layout.tunnels,
             sessions: layout.sessions,
             ipv6: layout.ipv6,
-            l2tpv3: layout.is_v3.then_some(crate::caller::v3::Transport::Udp),
+            l2tpv3: layout.is_v3.then_some(holdfast_lab::caller::v3::Transport::Udp),
             user: user.into(),
             password: USER.into(),
             ..Plan::default()
         };
         Ok(Self {
-            simulator: Simulator::start_thread_on(&plan, theirs).map_err(LabError::unmet)?,
+            simulator: Simulator::start_thread_on(&plan, theirs).map_err(Error::unmet)?,
             sockets,
             subscribers: Vec::new(),
             tunnels: layout.tunnels.min(layout.sessions),
@@ -103,7 +105,7 @@ impl Sessions {
     /// Calls until so many sessions are up; a call that fails is placed again.
     fn call(&mut self, sessions: u32, concurrency: u32) -> Result<()> {
         let all = u64::from(sessions);
-        let mut report = self.simulator.report().map_err(LabError::unmet)?;
+        let mut report = self.simulator.report().map_err(Error::unmet)?;
         for _ in 0..ATTEMPTS {
             let missing = all.saturating_sub(report.sessions_open);
             if missing == 0 {
@@ -113,13 +115,13 @@ impl Sessions {
             let missing = u32::try_from(missing).expect("no more than all");
             self.simulator
                 .dial(missing, Some(concurrency))
-                .map_err(LabError::unmet)?;
+                .map_err(Error::unmet)?;
             let settled = self
                 .simulator
                 .wait_until("the end of the set-ups", DIAL_LIMIT, |report| {
                     report.sessions_asked == asked && report.sessions_pending == 0
                 });
-            report = settled.map_err(LabError::unmet)?;
+            report = settled.map_err(Error::unmet)?;
         }
         expect_that(report.sessions_open == all, || {
             format!(
@@ -131,7 +133,7 @@ impl Sessions {
 
     /// Asks the simulator who is up.
     fn learn(&mut self) -> Result<()> {
-        let lines = self.simulator.sessions().map_err(LabError::unmet)?;
+        let lines = self.simulator.sessions().map_err(Error::unmet)?;
         self.subscribers = lines
             .iter()
             .filter_map(|line| {
@@ -152,8 +154,8 @@ impl Sessions {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        let before = self.simulator.report().map_err(LabError::unmet)?.pings_answered;
-        self.simulator.ask(&ping(1000)).map_err(LabError::unmet)?;
+        let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
+        self.simulator.ask(&ping(1000)).map_err(Error::unmet)?;
         // Of a crowd some are lost in the rush of all at once.
         let all = self.subscribers.len().min(ENOUGH) as u64;
         let answered = self
@@ -161,13 +163,13 @@ impl Sessions {
             .wait_until("answers from the core", PING_LIMIT, |report| {
                 report.pings_answered >= before + all
             });
-        self.simulator.ask(&ping(0)).map_err(LabError::unmet)?;
-        answered.map(drop).map_err(LabError::unmet)
+        self.simulator.ask(&ping(0)).map_err(Error::unmet)?;
+        answered.map(drop).map_err(Error::unmet)
     }
 
     /// Sessions that were lost under the load.
     pub fn lost(&mut self) -> Result<u64> {
-        let report = self.simulator.report().map_err(LabError::unmet)?;
+        let report = self.simulator.report().map_err(Error::unmet)?;
         Ok(report.sessions_lost)
     }
 

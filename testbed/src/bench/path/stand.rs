@@ -2,25 +2,22 @@
 
 use std::time::Duration;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::NodeUnderTest;
+
 use super::bed::{Bed, LACS};
 use super::cell::{Beside, Cell, Direction, RATE_OCTETS, Sending, Size};
 use super::cores::Cores;
-use super::fast;
-use super::first_packet;
 use super::lanes::{self, Shape};
-use super::latency;
 use super::next_lns::Asleep;
-use super::rate;
 use super::results::{Better, MEMORY, Metric, RATE_EXCESS, Reading, SESSION_MEMORY};
 use super::run::Plan;
 use super::server::{Kind, Server};
 use super::sessions::Sessions;
-use super::tcp;
-use super::udp;
 use super::wheel::Threads;
-use crate::daemon::Memory;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::node_config::NodeUnderTest;
+use super::{fast, first_packet, latency, rate, tcp, udp};
 
 /// Before memory is measured: logs and allocators come to rest.
 const REST: Duration = Duration::from_secs(5);
@@ -109,13 +106,13 @@ impl Stand<'_> {
 
     fn memory_now(&self) -> Result<f64> {
         std::thread::sleep(REST);
-        let memory = Memory::of(self.server.pid()).map_err(|source| LabError::io("memory", source))?;
+        let memory = Memory::of(self.server.pid()).map_err(|source| Error::io("memory", source))?;
         Ok(memory.pss as f64)
     }
 
     /// An error with the server's name and last words.
-    pub fn blame(&self, error: LabError) -> LabError {
-        LabError::unmet(format!("{}: {error}\n{}", self.kind, self.server.words()))
+    pub fn blame(&self, error: Error) -> Error {
+        Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.words()))
     }
 
     pub fn measure(&self, cell: &Cell) -> Result<Vec<Reading>> {
@@ -220,7 +217,7 @@ impl Stand<'_> {
             .cores
             .others
             .split_first()
-            .ok_or_else(|| LabError::unmet("no core for the probes"))?;
+            .ok_or_else(|| Error::unmet("no core for the probes"))?;
         let time = self.plan.latency;
         let probe = || latency::measure(self.bed, &self.sessions, direction, *core, time);
         let before = fast::by_kernel(&self.server)?;

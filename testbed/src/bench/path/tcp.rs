@@ -4,6 +4,10 @@ use std::net::Ipv4Addr;
 use std::process::Stdio;
 use std::time::Duration;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::CallIds;
+use holdfast_lab::process::ProcessGroup;
 use serde::Deserialize;
 
 use super::bed::{Bed, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
@@ -14,9 +18,6 @@ use super::packet::data_header;
 use super::pump::{Ends, Pump};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
-use crate::lab::error::{LabError, Result};
-use crate::lab::process::{ProcessGroup, run};
-use crate::load_generator::CallIds;
 
 /// The subscriber's device, and the bare forwarder's.
 const DEVICE: &str = "sub0";
@@ -51,7 +52,7 @@ pub struct Endpoint<'a> {
 impl<'a> Endpoint<'a> {
     /// Puts the kernel into this subscriber's place.
     pub fn start(bed: &'a Bed, cores: &'a Cores, lac: &LacSockets, subscriber: &Subscriber) -> Result<Self> {
-        let io = |source| LabError::io("a LAC's socket", source);
+        let io = |source| Error::io("a LAC's socket", source);
         lac.receive_load().map_err(io)?;
         let ends = Ends {
             socket: lac.load.try_clone().map_err(io)?,
@@ -115,7 +116,7 @@ impl<'a> Endpoint<'a> {
     pub fn stop(self, lac: &LacSockets) -> Result<()> {
         drop(self.pump);
         lac.drop_load()
-            .map_err(|source| LabError::io("a LAC's socket", source))?;
+            .map_err(|source| Error::io("a LAC's socket", source))?;
         self.bed.set_far_offload(false)
     }
 }
@@ -141,7 +142,7 @@ pub struct Sum {
 
 impl Report {
     pub fn parse(text: &str) -> Result<Self> {
-        serde_json::from_str(text).map_err(|error| LabError::unmet(format!("iperf3: {error}: {text}")))
+        serde_json::from_str(text).map_err(|error| Error::unmet(format!("iperf3: {error}: {text}")))
     }
 }
 
@@ -157,7 +158,7 @@ pub fn through(
     let subscriber = sessions
         .subscribers
         .first()
-        .ok_or_else(|| LabError::unmet("no session is up"))?;
+        .ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let mut endpoint = Endpoint::start(bed, cores, lac, subscriber)?;
     let rate = endpoint.transfer(direction, flows, seconds);
@@ -167,7 +168,7 @@ pub fn through(
 
 /// One transfer with the bare forwarder in the server's place, both of its threads on the server's first core.
 pub fn bare(bed: &Bed, cores: &Cores, direction: Direction, flows: u32, seconds: u64) -> Result<Transfer> {
-    let io = |source| LabError::io("the bare forwarder", source);
+    let io = |source| Error::io("the bare forwarder", source);
     let ids = CallIds {
         is_v3: false,
         lac: 0,

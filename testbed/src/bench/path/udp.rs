@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::Result;
+
 use super::counter::{Arrived, Counter};
 use super::cpu::Used;
 use super::load::{Load, Sent};
 use super::search::{Found, Search, Step};
-use crate::lab::error::Result;
 
 /// What arrives so long after the last packet was sent is late: a full buffer must not pass for a fast server.
 const GRACE: Duration = Duration::from_millis(10);

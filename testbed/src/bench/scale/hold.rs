@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_lab::cluster::{CORE, Node};
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::load_generator::Command;
+
 use super::{PATIENCE, Result, Run, ScaleResult, WEB_PORT, longest};
 use crate::bench::Setting;
 use crate::bench::path::cpu;
-use crate::chaos::{CORE, Node};
-use crate::daemon::Memory;
-use crate::load_generator::Command;
 
 const SESSIONS_PER_TUNNEL: u32 = 250;
 /// Until accounting and snapshots have caught up, and again for the idle CPU time. It includes a write of the counters.

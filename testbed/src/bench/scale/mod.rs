@@ -11,14 +11,16 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast::web::credentials;
+use holdfast_lab::cluster::{self, ANYCAST, Bed, Stage};
+use holdfast_lab::load_generator::{Command, Plan, Simulator, SinceMark};
 use serde::Serialize;
+
+use super::Setting;
+use super::radius::{self, FIXED_BLOCKS, FIXED_USER, Radius};
+use crate::chaos;
 
 pub use self::hold::hold;
 pub use self::redial::redial;
-use super::Setting;
-use super::radius::{self, FIXED_BLOCKS, FIXED_USER, Radius};
-use crate::chaos::{self, ANYCAST, Bed, Stage};
-use crate::load_generator::{Command, Plan, Simulator, SinceMark};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -96,7 +98,7 @@ impl Run {
     ) -> Result<Self> {
         chaos::prepare()?;
         let token = credentials::new_token();
-        let bed = Bed::build(&chaos::Settings {
+        let bed = Bed::build(&cluster::Settings {
             program: setting.program.clone(),
             nodes: 3,
             // The routers share the overloaded cores, and a killed process withdraws its routes without BFD.
@@ -131,7 +133,7 @@ impl Run {
             sessions,
             ..bed.plan()
         };
-        let watched = chaos::Setting {
+        let watched = cluster::Setting {
             sessions: 60,
             tunnels: 20,
             seed: 1,

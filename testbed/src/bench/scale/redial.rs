@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_lab::load_generator::{Command, Report};
+
 use super::{PATIENCE, Result, Run, ScaleResult, longest};
 use crate::bench::Setting;
-use crate::load_generator::{Command, Report};
 
 const SESSIONS_PER_TUNNEL: u32 = 10;
 const REDIALS: u32 = 2;

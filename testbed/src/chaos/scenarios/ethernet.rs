@@ -8,18 +8,19 @@ mod traffic;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use holdfast::api::EthernetInfo;
+use holdfast_host::Error;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{Port, cable};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::sys::signal::Signal;
 
 use self::traffic::{End, Traffic};
-use super::super::bed::{ANYCAST, Bed};
-use super::super::error::Result;
-use super::super::stage::Stage;
 use super::restart::order;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, expect_that};
-use crate::lab::ethernet::{Port, cable};
-use crate::lab::namespace::Namespace;
-use crate::node_config::{NodeUnderTest, Settings};
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
 
@@ -113,7 +114,7 @@ fn with_traffic(
         .values()
         .try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
     Ok(retry(|| {
-        let sessions = stage.bed.nodes[&1].sessions().map_err(LabError::unmet)?;
+        let sessions = stage.bed.nodes[&1].sessions().map_err(Error::unmet)?;
         expect_that(
             !sessions
                 .iter()
@@ -163,8 +164,8 @@ fn expect_sessions(bed: &Bed, before: &[(u16, u16)]) -> Result<()> {
 /// Waits until both are up, and node 1 knows both far hosts of each.
 fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
     Ok(retry(|| {
-        let answer = bed.nodes[&1].ask(&["pseudowires"]).map_err(LabError::unmet)?;
-        let wires: Vec<EthernetInfo> = serde_json::from_value(answer).map_err(LabError::unmet)?;
+        let answer = bed.nodes[&1].ask(&["pseudowires"]).map_err(Error::unmet)?;
+        let wires: Vec<EthernetInfo> = serde_json::from_value(answer).map_err(Error::unmet)?;
         expect_that(
             wires.iter().all(|wire| wire.is_up() && wire.addresses == 2),
             || format!("{wires:?}"),
@@ -202,7 +203,7 @@ fn start_far_end(bed: &Bed, switch: &Namespace) -> Result<NodeUnderTest> {
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(bed.program(), &settings)?;
-    node.daemon.start().map_err(LabError::unmet)?;
+    node.daemon.start().map_err(Error::unmet)?;
     Ok(node)
 }
 

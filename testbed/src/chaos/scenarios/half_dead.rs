@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::super::bed::{ANYCAST, Bed, POOL};
-use super::super::error::{Error, Result};
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, POOL};
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::stage::Stage;
+
 use super::super::newcomers::Newcomers;
-use super::super::stage::Stage;
 use super::network::{member, owned};
 use super::restart::order;
 

@@ -3,23 +3,15 @@
 //! The link to the LACs' router stands in for the IPsec interface, because the host's kernel may lack ESP. A datagram that
 //! reaches the core's router has therefore left in clear text. The suite `ipsec` has real SAs.
 
-use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::super::bed::{ANYCAST, Bed, CORE, FIRST_LAC};
-use super::super::error::Result;
-use super::super::stage::Stage;
-use crate::lab::capture::{Capture, retry};
-use crate::lab::error::{LabError, expect_that};
-
-/// The address for clients in transport mode.
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
-/// The keys of the `[[lac]]`.
-pub const LAC: &str = "addresses = [\"10.10.0.0/16\"]\nipsec = \"routed\"";
-
-pub fn sections() -> String {
-    format!("[ipsec]\naddresses = [\"{ADDRESS}\"]\ninterfaces = [\"r1\"]\n\n")
-}
+use holdfast_host::Error;
+use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, CORE, FIRST_LAC};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::features::ipsec::ADDRESS;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
 
 pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
@@ -65,7 +57,7 @@ pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
 fn wait_for_holder(bed: &Bed, former: Option<u8>) -> Result<u8> {
     Ok(retry(|| match bed.router(1).nodes_for(&ADDRESS.to_string()) {
         Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
-        other => Err(LabError::unmet(format!(
+        other => Err(Error::unmet(format!(
             "the IPsec address is announced by {other:?}"
         ))),
     })?)

@@ -6,15 +6,14 @@ use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
 
 use holdfast::api::types::SessionInfo;
+use holdfast_lab::cluster::bed::CORE6;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::real_client::RealClient;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::dhcp6::{global_address, start_dhcp6c};
+use holdfast_lab::guest::Guest;
+use holdfast_lab::node_config::USER;
 use ipnet::Ipv6Net;
-
-use super::super::bed::CORE6;
-use super::super::error::{Error, Result};
-use super::super::real_client::RealClient;
-use super::super::stage::Stage;
-use crate::lab::dhcp6::{global_address, start_dhcp6c};
-use crate::lab::guest::Guest;
-use crate::node_config::USER;
 
 /// Seconds: the prefix is renewed (T1), rebound by any server (T2, from the same moment), and a message is sent again.
 const PAST_T1: u32 = 7_300;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::wall::{self, Dropped};
 use nix::sys::signal::Signal;
-
-use super::super::bed::Bed;
-use super::super::error::Result;
-use super::super::stage::Stage;
-use super::super::wall::{self, Dropped};
 
 /// A hung node stays so for this long.
 const HANG: Duration = Duration::from_secs(30);

@@ -4,14 +4,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::wall::{self, Dropped};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::super::bed::Bed;
-use super::super::error::Result;
-use super::super::stage::Stage;
-use super::super::wall::{self, Dropped};
 use super::half_dead::give_back;
 
 /// A failure lasts so long.

@@ -1,7 +1,8 @@
 //! Case 8: members come and go.
 
-use super::super::error::{Error, Result};
-use super::super::stage::Stage;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::stage::Stage;
+
 use super::restart::{CALL_RATE, order};
 
 /// Two more than at the beginning, and back.

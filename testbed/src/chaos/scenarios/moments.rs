@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::{EXTRA, Stage};
+use holdfast_lab::load_generator::{Command, HangUp, Moment};
 use rand::RngExt;
-
-use super::super::error::Result;
-use super::super::stage::{EXTRA, Stage};
-use crate::load_generator::{Command, HangUp, Moment};
 
 /// Kills at each kind of moment.
 const ROUNDS: u32 = 2;

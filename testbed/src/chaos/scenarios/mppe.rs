@@ -1,16 +1,12 @@
 //! Sessions with MPPE. A simulated subscriber hangs up, and counts as lost, when it sees clear text, a key that was used
 //! before, or a packet that does not decrypt.
 
-use super::super::bed::{Bed, CORE};
-use super::super::error::Result;
-use super::super::stage::Stage;
-use super::kill;
-use crate::lab::error::expect_that;
+use holdfast_lab::cluster::bed::{Bed, CORE};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
 
-/// The keys of the `[[lac]]`.
-pub const LAC: &str = "host_name = \"*\"\nmppe = \"required\"";
-/// The real client's options.
-pub const OPTIONS: &[&str] = &["require-mppe-128"];
+use super::kill;
 
 pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
     let sessions = stage.bed.node(1)?.sessions()?;

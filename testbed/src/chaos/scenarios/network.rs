@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::super::ailments::Ailment;
-use super::super::bed::Bed;
-use super::super::error::{Error, Result};
-use super::super::node::Member;
-use super::super::stage::Stage;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::Member;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::load_generator::Impairment;
+
 use super::restart::order;
-use crate::load_generator::Impairment;
 
 const PARTITION: Duration = Duration::from_secs(30);
 /// Longer than any LAC waits for an answer.

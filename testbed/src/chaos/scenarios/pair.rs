@@ -4,13 +4,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::super::bed::Bed;
-use super::super::error::{Error, Result};
-use super::super::stage::Stage;
+use holdfast_host::command::run;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::stage::Stage;
+
 use super::restart::{self, CALL_RATE, order};
 use super::upgrade;
-use crate::lab::capture::retry;
-use crate::lab::process::run;
 
 /// Longer than the 31 s after which a LAC gives up a tunnel.
 const OUTAGE: Duration = Duration::from_secs(45);
@@ -62,7 +63,7 @@ pub fn mistake_on_both_sides(stage: &mut Stage) -> Result<()> {
     let announcing = stage
         .bed
         .router(1)
-        .nodes_for(&super::super::ANYCAST.to_string())?;
+        .nodes_for(&holdfast_lab::cluster::ANYCAST.to_string())?;
     if announcing != [1] {
         stage.breach(format!("the LACs' router sends to the nodes {announcing:?}"));
     }
@@ -208,7 +209,7 @@ fn promote(bed: &Bed, id: u8) -> Result<()> {
     Ok(())
 }
 
-fn command(bed: &Bed, id: u8, arguments: &[&str]) -> crate::lab::error::Result<String> {
+fn command(bed: &Bed, id: u8, arguments: &[&str]) -> holdfast_host::Result<String> {
     let program = bed
         .programs()
         .map_or_else(|_| bed.program().to_owned(), |[_, new]| new);

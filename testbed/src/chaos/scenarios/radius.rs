@@ -7,69 +7,26 @@ mod kills;
 mod orders;
 pub mod unfit;
 
-use std::fmt::Write as _;
-use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-pub use database::{leases, takeovers};
-pub use kills::kills;
-pub use orders::orders;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::features::radius::name_of;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::standing::is_of_canary;
+use holdfast_lab::load_generator::SessionState;
+use holdfast_lab::node_api;
 
-use super::super::bed::CORE;
-use super::super::error::{Error, Result};
-use super::super::stage::Stage;
-use super::super::standing::is_of_canary;
-use crate::faults::node_api;
-use crate::lab::freeradius::SECRET;
-use crate::load_generator::SessionState;
 use heard::Living;
 
-/// Subscriber names, `%` being a number, and what they all have in common.
-pub const USER: &str = "r%";
-pub const PASSWORD: &str = "known to RADIUS alone";
-/// The shortest interim interval is a minute.
-const GRANTED: &str = "    Class = 0x676f6c64,\n    Acct-Interim-Interval = 60\n";
-/// Every so many subscribers one has an address of the server's, outside all pools; the first of those addresses.
-const FIXED_EVERY: u32 = 4;
-const FIRST_FIXED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
-const FIXED: u32 = 70;
+pub use database::takeovers;
+pub use kills::kills;
+pub use orders::orders;
 
 /// An interim comes within a minute and its jitter.
 const LIMIT: Duration = Duration::from_secs(100);
 /// How long reports may take to reach the server once all is calm: a lost one is repeated after seconds.
 const REPORTED_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
-/// The port of CoA and Disconnect.
-const COA_PORT: u16 = 3799;
-
-/// What the nodes' configurations say of it. The other scenarios' subscribers are local ones.
-pub fn sections() -> String {
-    format!(
-        "[aaa]\nlocal = \"first\"\n\n[[radius]]\naddress = \"{CORE}\"\nsecret = \"{SECRET}\"\ntimeout = \"1s\"\n\n\
-         [coa]\nlisten = [\"0.0.0.0:{COA_PORT}\"]\n\n[[coa_client]]\naddress = \"{CORE}\"\nsecret = \"{SECRET}\"\n\n"
-    )
-}
-
-/// The server's `users` file.
-pub fn users() -> String {
-    let mut text = database::users();
-    for number in 0..FIXED {
-        let (name, address) = (
-            name_of(number * FIXED_EVERY),
-            Ipv4Addr::from(u32::from(FIRST_FIXED) + number),
-        );
-        writeln!(
-            text,
-            "{name} Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {address},\n{GRANTED}"
-        )
-        .expect("writing to a string cannot fail");
-    }
-    text + &format!("DEFAULT Cleartext-Password := \"{PASSWORD}\"\n{GRANTED}")
-}
-
-fn name_of(subscriber: u32) -> String {
-    USER.replace('%', &subscriber.to_string())
-}
 
 /// Who is in, as they see it themselves.
 fn living(stage: &mut Stage) -> Result<Living> {

@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::super::error::{Error, Result};
-use super::super::stage::Stage;
+use holdfast_host::command::own_program;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
+
 use super::sick::recover;
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
 
 /// Three waves of them leave less than every tenth id free.
 const TUNNELS: u32 = 20_000;

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::Node;
+use holdfast_lab::cluster::stage::Stage;
 use nix::sys::signal::Signal;
 use rand::RngExt;
-
-use super::super::bed::Bed;
-use super::super::error::{Error, Result};
-use super::super::node::Node;
-use super::super::stage::Stage;
 
 /// Calls a second.
 pub(super) const CALL_RATE: f64 = 40.0;

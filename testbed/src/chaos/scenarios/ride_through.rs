@@ -3,14 +3,15 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::super::ailments::Ailment;
-use super::super::bed::{ANYCAST, Bed, POOL};
-use super::super::error::{Error, Result};
-use super::super::node::Node;
-use super::super::stage::Stage;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, POOL};
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::Node;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, HangUp};
+
 use super::radius;
-use crate::lab::error::expect_that;
-use crate::load_generator::{Command, HangUp};
 
 /// A LAC gives up after 31 seconds.
 const SHORT: Duration = Duration::from_secs(40);
@@ -153,7 +154,7 @@ fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
     })?;
     let (_, metrics) = node
         .namespace
-        .enter(|| crate::lab::http::get(([127, 0, 0, 1], 9701).into(), "/metrics"))??;
+        .enter(|| holdfast_lab::http::get(([127, 0, 0, 1], 9701).into(), "/metrics"))??;
     let remaining = metrics
         .lines()
         .find_map(|line| line.strip_prefix("holdfast_ride_through_remaining_seconds "));

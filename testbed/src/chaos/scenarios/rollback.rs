@@ -8,16 +8,17 @@ mod kinds;
 use std::path::Path;
 
 use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
+use holdfast_host::Error;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::Command;
 
 use self::kinds::Callers;
-use super::super::bed::Bed;
-use super::super::error::Result;
-use super::super::stage::Stage;
 use super::upgrade::{finalize, go_back_too_late, replace, wait_raised};
 use super::{ethernet, radius};
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, expect_that};
-use crate::load_generator::Command;
 
 /// Each HELLO is a log entry, which every later start replays. The usual rate would make ten restarts too slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
@@ -89,7 +90,7 @@ fn take_snapshots(bed: &Bed) -> Result<()> {
     let before = sizes()?;
     bed.nodes[&1].ask(&["forget", "unknown-user", "--yes"])?;
     Ok(retry(|| {
-        let now = sizes().map_err(LabError::unmet)?;
+        let now = sizes().map_err(Error::unmet)?;
         expect_that(now.iter().zip(&before).all(|(now, before)| now != before), || {
             format!("a member has written no snapshot: the sizes were {before:?} and are {now:?}")
         })

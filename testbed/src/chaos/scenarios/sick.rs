@@ -1,18 +1,19 @@
 //! Nodes that are alive but sick, and members that are far apart.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::Timers;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, POOL};
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::View;
+use holdfast_lab::cluster::stage::Stage;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::super::ailments::Ailment;
-use super::super::bed::{ANYCAST, Bed, POOL};
-use super::super::error::{Error, Result};
-use super::super::node::View;
-use super::super::stage::Stage;
 use super::half_dead::expect_avoided;
 use super::network::{member, owned};
 
@@ -124,7 +125,7 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
             &["status"][..],
             &["cluster", "status"],
             &["sessions"],
-            &["why", crate::node_config::USER],
+            &["why", holdfast_lab::node_config::USER],
         ] {
             node.ask(command)?;
         }

@@ -3,17 +3,9 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::super::error::{Error, Result};
-use super::super::stage::Stage;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::stage::Stage;
 
-/// The site's line. Both are routed and announced while it is up, and only then.
-pub const USERS: &str = r#"[[user]]
-name = "site"
-password = "site"
-address = "203.0.113.7"
-routes = ["198.51.100.0/28 5"]
-
-"#;
 const SITE: &str = "site";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 const NETWORKS: [&str; 2] = ["203.0.113.7", "198.51.100.0/28"];

@@ -5,21 +5,21 @@ mod schedule;
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::Error;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::{Bed, CORE, LAST_NODE};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::relay::Ports;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, Event, HangUp, Impairment, SessionState};
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
 use self::schedule::{Fault, Step};
-use crate::chaos::ailments::Ailment;
-use crate::chaos::bed::{Bed, CORE, LAST_NODE};
-use crate::chaos::error::Result;
-use crate::chaos::relay::Ports;
-use crate::chaos::stage::Stage;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, expect_that};
-use crate::load_generator::{Command, Event, HangUp, Impairment, SessionState};
 
 pub const NAME: &str = "soak";
-pub const SECONDS: u64 = 3600;
 
 const PING_INTERVAL_MS: u64 = 250;
 const HELLO_INTERVAL_MS: u64 = 500;
@@ -89,7 +89,7 @@ fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {
     restore(stage)?;
     // Otherwise the nodes that have failed would own no tunnels in the next episode.
     let node = stage.bed.nodes.values().next().expect("a bed has nodes");
-    retry(|| node.ask(&["cluster", "rebalance"]).map_err(LabError::unmet))?;
+    retry(|| node.ask(&["cluster", "rebalance"]).map_err(Error::unmet))?;
     Ok(())
 }
 

@@ -4,13 +4,13 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::mesh;
+use holdfast_lab::cluster::stage::Stage;
 use rand::RngExt;
 
-use super::super::bed::Bed;
-use super::super::error::Result;
 use super::super::intruder::Intruder;
-use super::super::mesh;
-use super::super::stage::Stage;
 
 /// The stranger's number, which no member has.
 const STRANGER: u8 = 99;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use holdfast_host::command::own_program;
 use holdfast_host::process::poll;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, FIRST_LAC, LACS};
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::Node;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
-use super::super::ailments::Ailment;
-use super::super::bed::{ANYCAST, Bed, FIRST_LAC, LACS};
-use super::super::error::{Error, Result};
-use super::super::node::Node;
-use super::super::stage::Stage;
 use super::sick::{expect_announced, recover};
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Simulator};
 
 /// Longer than a LAC retransmits, and than the parent process tolerates a dead thread.
 const FROZEN: Duration = Duration::from_secs(75);

@@ -6,13 +6,14 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::super::bed::Bed;
-use super::super::error::{Error, Result};
-use super::super::node::View;
-use super::super::stage::Stage;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::node::View;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+
 use super::restart::CALL_RATE;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, expect_that};
 
 /// The version is looked at each second, by the leader, and its last message from a member may be some time ago.
 const RAISE_LIMIT: Duration = Duration::from_secs(10);
@@ -63,7 +64,7 @@ pub(super) fn finalize(stage: &mut Stage) -> Result<()> {
         let done = retry(|| {
             bed.nodes[&follower]
                 .ask(&["cluster", "finalize"])
-                .map_err(LabError::unmet)
+                .map_err(holdfast_host::Error::unmet)
         })?;
         Ok(expect_that(
             done["previous_version"] != done["table_version"],

@@ -268,14 +268,14 @@ impl Process {
                     node,
                     tunnel,
                     to,
-                    octets: crate::caller::v3::unsigned(&octets),
+                    octets: holdfast_lab::caller::v3::unsigned(&octets),
                 });
                 self.out.push(Out::Datagram { to, octets, about });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
                 self.fact(Fact::RideThroughReply {
                     node: self.id,
-                    octets: crate::caller::v3::unsigned(&octets),
+                    octets: holdfast_lab::caller::v3::unsigned(&octets),
                     is_in_time: Some(self.now) < self.liveness.forward_until(),
                 });
                 self.out.push(Out::Datagram {

@@ -15,11 +15,11 @@ use holdfast::io::inbound::is_terminate_request;
 use holdfast::peers::{Frame, Passed};
 use holdfast::table::directory::TunnelFacts;
 use holdfast::table::packet_path::PacketPath;
+use holdfast_lab::caller::PACKETS_PER_PING;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 
 use super::Event;
-use crate::caller::PACKETS_PER_PING;
 
 /// One packet thread serves all shards.
 const POLICY: Policy = Policy {
@@ -214,7 +214,7 @@ fn answer_ping(
         events.push(send(
             table,
             index,
-            frame::encode(crate::load_generator::PROTOCOL_MPPE, packet),
+            frame::encode(holdfast_lab::load_generator::PROTOCOL_MPPE, packet),
         ));
     }
     request.map(|request| Inbound::Mppe {

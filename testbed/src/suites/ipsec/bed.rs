@@ -3,15 +3,16 @@
 use std::net::Ipv4Addr;
 use std::process::Stdio;
 
+use holdfast_host::command::{own_program, run};
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::{Image, System};
+use holdfast_lab::process::ProcessGroup;
+use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
 use serde_json::Value;
-
-use crate::lab::capture::{Capture, retry};
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::{Image, System};
-use crate::lab::process::{ProcessGroup, own_program, run};
-use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
 
 /// The address that LACs dial.
 pub const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -202,7 +203,7 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
     let last = lab
         .lns
         .enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;
-    last.map_err(|source| LabError::io("a UDP socket", source))?;
+    last.map_err(|source| Error::io("a UDP socket", source))?;
     let packets = retry(|| {
         let packets = capture.fields(&[
             "ip.src",
@@ -295,7 +296,7 @@ impl Node {
 
     pub fn json(&self, command: &str) -> Result<Value> {
         let text = self.ask(&format!("{command} --json"))?;
-        serde_json::from_str(&text).map_err(|_| LabError::unmet(format!("holdfast {command}: {text}")))
+        serde_json::from_str(&text).map_err(|_| Error::unmet(format!("holdfast {command}: {text}")))
     }
 
     /// Waits until the output of a command contains a text.
@@ -325,7 +326,7 @@ impl Node {
             let charon: Vec<_> = charon.lines().collect();
             let charon = charon[charon.len().saturating_sub(30)..].join("\n");
             let holdfast = self.guest.read("holdfast.log");
-            LabError::unmet(format!("{error}\n-- charon\n{charon}\n-- holdfast\n{holdfast}"))
+            Error::unmet(format!("{error}\n-- charon\n{charon}\n-- holdfast\n{holdfast}"))
         })
     }
 }

@@ -2,12 +2,13 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_host::command::{own_program, run};
+use holdfast_host::{Error, Result};
+use holdfast_lab::Lab;
+use holdfast_lab::capture::retry;
+use holdfast_lab::image::Image;
+
 use super::bed::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
-use crate::lab::Lab;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result};
-use crate::lab::image::Image;
-use crate::lab::process::{own_program, run};
 
 const NODES: u8 = 3;
 
@@ -57,7 +58,7 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     for id in 1..=NODES {
         let file = folder.join(format!("node-{id}.toml"));
-        let cluster = std::fs::read_to_string(&file).map_err(|source| LabError::io(&file, source))?;
+        let cluster = std::fs::read_to_string(&file).map_err(|source| Error::io(&file, source))?;
         // A guest has one slow processor.
         let cluster = cluster.replace("[cluster]\n", "[cluster]\nfailure_timeout = '2s'\n");
         let sections = format!(
@@ -94,7 +95,7 @@ fn find_holder(nodes: &[Node]) -> Result<usize> {
             .collect::<Vec<_>>()[..]
         {
             [only] => Ok(only),
-            ref others => nodes[0].explain(Err(LabError::unmet(format!("announced by {others:?}")))),
+            ref others => nodes[0].explain(Err(Error::unmet(format!("announced by {others:?}")))),
         }
     })
 }

@@ -10,10 +10,11 @@ mod rekey;
 mod routed;
 mod transport;
 
+use holdfast_host::apt::install_missing;
+use holdfast_lab::image::Image;
+
 use super::parallel::{LabTest, run_all};
 use super::{Context, Outcome};
-use crate::lab::apt;
-use crate::lab::image::Image;
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -59,7 +60,7 @@ const LONG_TESTS: &[LabTest] = &[
 pub fn run(context: &Context) -> Outcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
     let prepare = || {
-        apt::install_missing(&[("nft", "nftables"), ("ping", "iputils-ping")])?;
+        install_missing(&[("nft", "nftables"), ("ping", "iputils-ping")])?;
         Image::prepare_for_ipsec()
     };
     context.with_node(|_| match prepare() {

@@ -1,13 +1,15 @@
 //! Sessions last through rekeys of IKE and ESP. The node runs the generated configuration.
 
+use holdfast_host::Result;
+use holdfast_lab::Lab;
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+
 use super::bed::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
 use super::libreswan;
 use super::transport::{home, with_node};
-use crate::lab::Lab;
-use crate::lab::capture::retry;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
 
 const MACOS: Proposals = Proposals(
     1,

@@ -3,13 +3,15 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::Lab;
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+
 use super::bed::{self, LNS, Node, POOL, dial, ping, wait_online};
 use super::{libreswan, rekey};
-use crate::lab::Lab;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
 
 /// The carrier's LAC, behind its gateway.
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
@@ -154,7 +156,7 @@ fn create_interface(guest: &Guest, connections: &str) -> Result<()> {
         .filter_map(|line| line.trim().strip_prefix("#   ip link"));
     let script: String = commands.map(|rest| format!("ip link{rest}\n")).collect();
     if script.is_empty() {
-        return Err(LabError::unmet(format!("no commands in:\n{connections}")));
+        return Err(Error::unmet(format!("no commands in:\n{connections}")));
     }
     guest
         .check(&format!("set -e; modprobe ip_vti\n{script}"))

@@ -2,15 +2,17 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_host::Result;
+use holdfast_host::command::run;
+use holdfast_lab::capture::retry;
+use holdfast_lab::dialup::Client;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::{LNS_ADDRESS as ROUTER, Lab};
+
 use super::bed::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
 use super::rekey;
-use crate::lab::capture::retry;
-use crate::lab::dialup::Client;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::process::run;
-use crate::lab::{LNS_ADDRESS as ROUTER, Lab};
 
 const PROFILE: &str = "[[lac]]\nname = 'remote'\nhost_name = '*'\nipsec = 'required'\n";
 /// The router's address for the clients behind its NAT.

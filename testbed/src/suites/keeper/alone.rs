@@ -6,15 +6,16 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::{Signal, kill};
 
 use super::FEW;
 use super::stage::{Node, SLOW, Stage, bed, settings, wait_for};
 use super::stream::PORT;
 use crate::bench::path::bed::{CORE, POOL, SERVER};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::ProcessGroup;
-use crate::node_config::Settings;
 
 /// Longer than the lease of a fast path that is not to linger.
 const ABSENCE: Duration = Duration::from_secs(2);
@@ -67,10 +68,8 @@ fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
 }
 
 fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
-    let first = node
-        .keeper()?
-        .ok_or_else(|| LabError::unmet("there is no keeper"))?;
-    kill(first, Signal::SIGKILL).map_err(LabError::unmet)?;
+    let first = node.keeper()?.ok_or_else(|| Error::unmet("there is no keeper"))?;
+    kill(first, Signal::SIGKILL).map_err(Error::unmet)?;
     // The TUN is the last thing that it is given.
     let has_tun = |pid| {
         let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
@@ -133,7 +132,7 @@ pub fn announced(program: &Path) -> Result<()> {
         |stage| {
             expect_route(&stage.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
             let path = stage.node.own.folder().join("routes");
-            let failed = |source| LabError::io(&path, source);
+            let failed = |source| Error::io(&path, source);
             let file = fs::File::create(&path).map_err(failed)?;
             let _monitor =
                 ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
@@ -172,7 +171,7 @@ pub fn protected(program: &Path) -> Result<()> {
             |node| {
                 let router = node.bed.core.enter(|| UdpSocket::bind((CORE, PORT + 1)))?;
                 let router = router.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
-                let router = router.map_err(|source| LabError::io("the router's socket", source))?;
+                let router = router.map_err(|source| Error::io("the router's socket", source))?;
                 node.kill()?;
                 node.start()?;
                 wait_for("packets to be refused", || Ok(node.drops("protected")? > 0))?;

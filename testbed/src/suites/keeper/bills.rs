@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use holdfast_host::Result;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::node_config::{Settings, USER};
+
 use super::FEW;
 use super::stage::{Node, SLOW, Stage, bed, settings, wait_for};
-use crate::lab::error::{Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, Record, SECRET};
-use crate::node_config::{Settings, USER};
 
 /// In the order of [`super::stream::Stream::moved`].
 const COUNTERS: [&str; 4] = [

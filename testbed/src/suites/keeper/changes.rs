@@ -3,13 +3,14 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::SECRET;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::{node_api, radclient};
+
 use super::FEW;
 use super::stage::{Node, Stage, bed, settings};
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::freeradius::SECRET;
-use crate::lab::radclient;
-use crate::node_config::Settings;
 
 const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
 /// Subscribers who get new rates, each of which is far beyond what they send.
@@ -35,7 +36,7 @@ pub fn under_load(program: &Path) -> Result<()> {
                 .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
             orders.try_for_each(|(address, rate)| set_rate(node, address, rate))
         })?;
-        let listed = node_api::sessions(&stage.node.own.socket()).map_err(LabError::unmet)?;
+        let listed = node_api::sessions(&stage.node.own.socket()).map_err(Error::unmet)?;
         let changed = listed
             .iter()
             .filter(|one| one.rate_down_bits_per_second == RATES[1])

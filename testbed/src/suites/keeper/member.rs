@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::{cleanup, node_api};
 use tempfile::TempDir;
 
 use super::FEW;
 use super::stage::{Node, Stage, bed, settings, wait_for};
-use crate::cleanup;
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::run;
-use crate::node_config::Settings;
 
 pub fn stragglers(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;
@@ -63,7 +63,7 @@ pub fn removed(program: &Path) -> Result<()> {
             let mut before = None;
             wait_for("packets to go the slow way", || {
                 stage.stream.round();
-                let status = node_api::status(&stage.node.own.socket()).map_err(LabError::unmet)?;
+                let status = node_api::status(&stage.node.own.socket()).map_err(Error::unmet)?;
                 let now = status.fast_path.map(|fast| fast.packets);
                 Ok(std::mem::replace(&mut before, now) == now)
             })?;
@@ -74,8 +74,7 @@ pub fn removed(program: &Path) -> Result<()> {
 }
 
 fn keys(program: &Path) -> Result<(TempDir, PathBuf)> {
-    let folder =
-        cleanup::temporary_folder("holdfast-keys-").map_err(|source| LabError::io("keys", source))?;
+    let folder = cleanup::temporary_folder("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
     let keys = folder.path().join("keys");
     let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
     run(Command::new(program)

@@ -8,9 +8,11 @@ mod stage;
 mod stream;
 
 pub(super) use self::stage::{wait_for, wait_within};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::node_program;
+
 use super::{Context, Outcome};
-use crate::lab::error::{LabError, Result};
-use crate::node_program;
 
 /// Sessions where their number does not matter.
 const FEW: u32 = 100;
@@ -18,11 +20,7 @@ const FEW: u32 = 100;
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
         let restarts = || match context.long {
-            true => alone::restarts(
-                node,
-                &node_program::build_next().map_err(LabError::unmet)?,
-                100_000,
-            ),
+            true => alone::restarts(node, &node_program::build_next().map_err(Error::unmet)?, 100_000),
             false => alone::restarts(node, node, 1000),
         };
         let all: [(&str, &dyn Fn() -> Result<()>); 9] = [

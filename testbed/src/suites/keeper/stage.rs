@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::unistd::Pid;
 
 use super::stream::{PORT, Stream};
 use crate::bench::path::bed::{Bed, CORE, LACS, SERVER};
 use crate::bench::path::sessions::{Layout, Sessions};
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// Near a router's address, so that the fast path leaves packets for it to the daemon.
 pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
@@ -80,7 +81,7 @@ impl<'a> Node<'a> {
             .to_vec();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = Self {
-            own: own.map_err(|source| LabError::io("configuration", source))?,
+            own: own.map_err(|source| Error::io("configuration", source))?,
             bed,
             program: program.to_owned(),
         };
@@ -88,19 +89,19 @@ impl<'a> Node<'a> {
     }
 
     pub fn spawn(&mut self) -> Result<()> {
-        self.own.daemon.spawn().map_err(LabError::unmet)
+        self.own.daemon.spawn().map_err(Error::unmet)
     }
 
     /// Returns when its data folder is free: behind an anycast address the server dies a moment after its parent.
     pub fn kill(&mut self) -> Result<()> {
-        self.own.daemon.kill().map_err(LabError::unmet)?;
+        self.own.daemon.kill().map_err(Error::unmet)?;
         let lock = self.own.data_folder().join("lock");
         let free = fs::File::open(&lock).and_then(|lock| lock.lock());
-        free.map_err(|source| LabError::io(&lock, source))
+        free.map_err(|source| Error::io(&lock, source))
     }
 
     pub fn terminate(&mut self) -> Result<()> {
-        let status = self.own.daemon.terminate().map_err(LabError::unmet)?;
+        let status = self.own.daemon.terminate().map_err(Error::unmet)?;
         expect_that(status.success(), || format!("the node ended with {status}"))
     }
 
@@ -137,7 +138,7 @@ impl<'a> Node<'a> {
     }
 
     pub fn configure(&self, before: &str, after: &str) -> Result<()> {
-        let failed = |source| LabError::io(self.file(), source);
+        let failed = |source| Error::io(self.file(), source);
         let text = fs::read_to_string(self.file()).map_err(failed)?;
         expect_that(text.contains(before), || {
             format!("the configuration has no {before}")
@@ -188,12 +189,12 @@ impl<'a> Node<'a> {
             .command("nstat")
             .args(["-asz", "IcmpOutDestUnreachs"]))?;
         let number = counted.split_whitespace().nth(2).map(str::to_owned);
-        number.ok_or_else(|| LabError::unmet(format!("nstat says {counted}")))
+        number.ok_or_else(|| Error::unmet(format!("nstat says {counted}")))
     }
 
     /// Packets that this process has dropped for a reason.
     pub fn drops(&self, reason: &str) -> Result<u64> {
-        let status = node_api::status(&self.own.socket()).map_err(LabError::unmet)?;
+        let status = node_api::status(&self.own.socket()).map_err(Error::unmet)?;
         Ok(node_api::drops(&status, reason))
     }
 
@@ -205,8 +206,7 @@ impl<'a> Node<'a> {
 impl<'a> Stage<'a> {
     /// Has so many subscribers dial in, and plays a scenario. An error has the node's last words.
     pub fn play(node: Node<'a>, count: u32, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let with_log =
-            |node: &Node<'_>, error| LabError::unmet(format!("{error}\n{}", node.own.daemon.tail()));
+        let with_log = |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.own.daemon.tail()));
         let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
         let stream = Stream::open(node.bed, &sessions)?;
         let mut stage = Self {
@@ -235,7 +235,7 @@ impl<'a> Stage<'a> {
         self.stream.tally();
         let begun = Instant::now();
         let done = self.under_load(|stream| _ = stream.round(), deed);
-        done.map_err(|error| LabError::unmet(format!("{what}: {error}")))?;
+        done.map_err(|error| Error::unmet(format!("{what}: {error}")))?;
         self.stream.round();
         let tally = self.stream.tally();
         println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
@@ -270,7 +270,7 @@ impl<'a> Stage<'a> {
     pub fn expect_exact_accounts(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
-        let listed = node_api::sessions(&self.node.own.socket()).map_err(LabError::unmet)?;
+        let listed = node_api::sessions(&self.node.own.socket()).map_err(Error::unmet)?;
         let counted = listed.iter().map(|one| {
             let counts = [one.rx_packets, one.rx_octets, one.tx_packets, one.tx_octets];
             ((one.tunnel_id, one.session_id), counts)

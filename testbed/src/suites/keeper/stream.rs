@@ -1,18 +1,17 @@
 //! Numbered packets, from subscribers to the core and the other way, and what has become of each.
 
-use std::fmt;
-use std::io;
 use std::net::{SocketAddrV4, UdpSocket};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
+use holdfast_host::{Error, Result};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::bench::path::bed::{Bed, LACS, PROBED, SERVER};
 use crate::bench::path::packet::{self, HEADERS};
 use crate::bench::path::sessions::{Sessions, Subscriber};
 use crate::bench::path::steering::PROBE_TOS;
-use crate::lab::error::{LabError, Result};
 
 /// Subscribers who send and receive, at most.
 const ACTIVE: usize = 4000;
@@ -53,7 +52,7 @@ impl Stream {
     pub fn open(bed: &Bed, sessions: &Sessions) -> Result<Self> {
         let core = bed.core.enter(|| UdpSocket::bind(("0.0.0.0", PORT)))?;
         let opened = core.and_then(|core| Self::over(core, sessions));
-        opened.map_err(|source| LabError::io("the sockets of the load", source))
+        opened.map_err(|source| Error::io("the sockets of the load", source))
     }
 
     fn over(core: UdpSocket, sessions: &Sessions) -> io::Result<Self> {

@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings, USER};
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 
 pub const SECRET: &str = "the first secret";
 /// The keys of the answering node's `[[lac]]`.
@@ -59,8 +59,8 @@ impl Bed {
                 .to_vec(),
             ..settings
         };
-        let mut node = NodeUnderTest::with(&self.program, &settings).map_err(LabError::unmet)?;
-        node.daemon.start().map_err(LabError::unmet)?;
+        let mut node = NodeUnderTest::with(&self.program, &settings).map_err(Error::unmet)?;
+        node.daemon.start().map_err(Error::unmet)?;
         Ok(node)
     }
 
@@ -75,8 +75,8 @@ impl Bed {
     /// Changes the text of a node's configuration, and reloads it.
     pub fn reload(&self, node: &NodeUnderTest, change: impl FnOnce(String) -> String) -> Result<()> {
         let file = node.folder().join("holdfast.toml");
-        let text = std::fs::read_to_string(&file).map_err(LabError::unmet)?;
-        std::fs::write(file, change(text)).map_err(LabError::unmet)?;
+        let text = std::fs::read_to_string(&file).map_err(Error::unmet)?;
+        std::fs::write(file, change(text)).map_err(Error::unmet)?;
         self.ask(node, &["reload"]).map(drop)
     }
 
@@ -102,7 +102,7 @@ impl Bed {
 
 /// Everything that a command prints, whether it succeeds or not.
 pub fn printed(mut command: Command) -> Result<String> {
-    let output = command.output().map_err(LabError::unmet)?;
+    let output = command.output().map_err(Error::unmet)?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -111,5 +111,5 @@ pub fn restart(node: &mut NodeUnderTest) -> Result<()> {
     node.daemon
         .kill()
         .and_then(|()| node.daemon.start())
-        .map_err(LabError::unmet)
+        .map_err(Error::unmet)
 }

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast::api::{EthernetInfo, TunnelInfo};
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{Port, cable, expect_state, frame};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 
 use super::bed::{Bed, LAC, SECRET};
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::ethernet::{Port, cable, expect_state, frame};
-use crate::lab::namespace::Namespace;
-use crate::node_config::{NodeUnderTest, Settings, USER};
 
 const WIRE: &str = "[[pseudowire]]\nname = 'w'\nlac = 'any'\ntrunk = 'trunk'\nvlan = 7\n";
 
@@ -44,7 +45,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     let mut lab = Lab { bed, lan, nodes };
     let played = lab.play();
     played.map_err(|error| {
-        LabError::unmet(format!(
+        Error::unmet(format!(
             "{error}\n{}\n{}",
             lab.nodes[0].daemon.tail(),
             lab.nodes[1].daemon.tail()
@@ -81,9 +82,9 @@ impl Lab {
 
         // The session that is replaced must not count against the limit.
         self.reload(0, |text| text.replace(LAC, &format!("{LAC}\nmax_sessions = 1")))?;
-        self.nodes[1].daemon.kill().map_err(LabError::unmet)?;
-        fs::remove_dir_all(self.nodes[1].data_folder()).map_err(LabError::unmet)?;
-        self.nodes[1].daemon.start().map_err(LabError::unmet)?;
+        self.nodes[1].daemon.kill().map_err(Error::unmet)?;
+        fs::remove_dir_all(self.nodes[1].data_folder()).map_err(Error::unmet)?;
+        self.nodes[1].daemon.start().map_err(Error::unmet)?;
         self.expect_full_frames()?;
 
         if self.bed.ends[0].is_ipv6() {
@@ -120,7 +121,7 @@ impl Lab {
     }
 
     fn ask<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
-        serde_json::from_str(&self.bed.ask(&self.nodes[end], &[command, "--json"])?).map_err(LabError::unmet)
+        serde_json::from_str(&self.bed.ask(&self.nodes[end], &[command, "--json"])?).map_err(Error::unmet)
     }
 
     fn reload(&self, end: usize, change: impl FnOnce(String) -> String) -> Result<()> {

@@ -5,14 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast::api::EthernetInfo;
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{BROADCAST, Mac, Port, cable, expect_state, frame, tagged};
+use holdfast_lab::freeradius::{self, FreeRadius};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 use super::bed::{Bed, LAC, SECRET, restart};
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::ethernet::{BROADCAST, Mac, Port, cable, expect_state, frame, tagged};
-use crate::lab::freeradius::{self, FreeRadius};
-use crate::lab::namespace::Namespace;
-use crate::node_config::{NodeUnderTest, Settings};
 
 const HOSTS: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
@@ -95,7 +96,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
     };
     let played = lab.play();
     played.map_err(|error| {
-        LabError::unmet(format!(
+        Error::unmet(format!(
             "{error}\n{}\n{}",
             lab.nodes[0].daemon.tail(),
             lab.nodes[1].daemon.tail()
@@ -184,9 +185,9 @@ impl Lab {
     /// V-32: the dialling node loses its data, and its new sessions replace the old ones.
     fn replace_by_a_new_peer(&mut self) -> Result<()> {
         let before = self.sessions()?;
-        self.nodes[0].daemon.kill().map_err(LabError::unmet)?;
-        fs::remove_dir_all(self.nodes[0].data_folder()).map_err(LabError::unmet)?;
-        self.nodes[0].daemon.start().map_err(LabError::unmet)?;
+        self.nodes[0].daemon.kill().map_err(Error::unmet)?;
+        fs::remove_dir_all(self.nodes[0].data_folder()).map_err(Error::unmet)?;
+        self.nodes[0].daemon.start().map_err(Error::unmet)?;
         self.expect_all_carry()?;
         retry(|| {
             let (after, listed) = (self.sessions()?, self.bed.ask(&self.nodes[1], &["sessions"])?);
@@ -244,7 +245,7 @@ impl Lab {
 
     fn wires(&self, end: usize) -> Result<Vec<EthernetInfo>> {
         serde_json::from_str(&self.bed.ask(&self.nodes[end], &["pseudowires", "--json"])?)
-            .map_err(LabError::unmet)
+            .map_err(Error::unmet)
     }
 
     fn sessions(&self) -> Result<Vec<(u16, u16)>> {

@@ -4,12 +4,15 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::apt;
+use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::process::ProcessGroup;
+
 use super::bed::{Bed, LAC, SECRET, printed};
-use crate::lab::apt;
-use crate::lab::capture::{Capture, retry};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::{ProcessGroup, run};
-use crate::node_config::Settings;
 
 /// The message types of a whole call: SCCRQ, SCCRP, SCCCN, StopCCN, ICRQ, ICRP, ICCN, CDN and ACK.
 const TYPES: [&str; 9] = ["1", "2", "3", "4", "10", "11", "12", "14", "20"];
@@ -68,9 +71,9 @@ pub fn softether(program: &Path) -> Result<()> {
     let root = apt::unpacked("softether", &["softether-vpnserver", "softether-common"])?;
     let (bed, file) = (
         Bed::build(program, false)?,
-        tempfile::NamedTempFile::new().map_err(LabError::unmet)?,
+        tempfile::NamedTempFile::new().map_err(Error::unmet)?,
     );
-    fs::write(&file, SOFTETHER.replace('|', "\n")).map_err(LabError::unmet)?;
+    fs::write(&file, SOFTETHER.replace('|', "\n")).map_err(Error::unmet)?;
     let mut server = bed.far.command("unshare");
     server
         .args(["--mount", "sh", "-c", START])

@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::lab::emulated::Machine;
-use crate::lab::error::{LabError, Result, expect_that};
+use holdfast_host::{Error, Result};
+use holdfast_lab::emulated::Machine;
+use holdfast_lab::error::expect_that;
+
 use crate::suites::cargo::transcribe;
 
 const MODULES: &[&str] = &[
@@ -19,7 +21,7 @@ const MODULES: &[&str] = &[
 const LIMIT: Duration = Duration::from_secs(900);
 
 pub fn with_sequence_numbers(program: &Path) -> Result<()> {
-    let folder = tempfile::tempdir().map_err(LabError::unmet)?;
+    let folder = tempfile::tempdir().map_err(Error::unmet)?;
     let machine = Machine::prepare()?
         .with_program("holdfast", program)
         .with_modules(MODULES);

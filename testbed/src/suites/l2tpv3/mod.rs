@@ -11,10 +11,11 @@ mod sites;
 
 use std::path::Path;
 
+use holdfast_host::Result;
+use holdfast_host::apt::install_missing;
+
 use super::parallel::side_by_side;
 use super::{Context, Outcome};
-use crate::lab::apt;
-use crate::lab::error::Result;
 
 type Test = (&'static str, fn(&Path) -> Result<()>);
 
@@ -66,7 +67,7 @@ const PACKAGES: &[(&str, &str)] = &[
 ];
 
 pub fn run(context: &Context) -> Outcome {
-    if let Err(error) = apt::install_missing(PACKAGES) {
+    if let Err(error) = install_missing(PACKAGES) {
         return Outcome::single("packages", Err(error.to_string()));
     }
     let tests: Vec<_> = TESTS

@@ -5,13 +5,15 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{cable, start_qemu};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::Settings;
+
 use super::bed::Bed;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::ethernet::{cable, start_qemu};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::node_config::Settings;
 
 /// Holdfast's keys, and QEMU's options for the same pseudowire.
 type Wire = (&'static str, &'static str);
@@ -70,8 +72,8 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
         transfer((&bed.near, &lan), far)?;
         transfer((&lan, &bed.near), near)
     });
-    played.map_err(|error| LabError::unmet(format!("{error}\n{}", node.daemon.tail())))?;
-    node.daemon.kill().map_err(LabError::unmet)?;
+    played.map_err(|error| Error::unmet(format!("{error}\n{}", node.daemon.tail())))?;
+    node.daemon.kill().map_err(Error::unmet)?;
     expect_host_hidden(&bed, &lan)
 }
 
@@ -80,11 +82,11 @@ fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<(
     let sent: Vec<u8> = (0..TRANSFER).map(|at| (at % 251) as u8).collect();
     let listener = to
         .enter(|| TcpListener::bind((address, 0)))?
-        .map_err(LabError::unmet)?;
-    let address: SocketAddr = listener.local_addr().map_err(LabError::unmet)?;
+        .map_err(Error::unmet)?;
+    let address: SocketAddr = listener.local_addr().map_err(Error::unmet)?;
     let mut sender = from
         .enter(|| TcpStream::connect_timeout(&address, TIMEOUT))?
-        .map_err(LabError::unmet)?;
+        .map_err(Error::unmet)?;
     let mut received = vec![0; TRANSFER];
     let moved = std::thread::scope(|scope| {
         let (mut receiver, _) = listener.accept()?;
@@ -93,7 +95,7 @@ fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<(
         scope.spawn(|| sender.write_all(&sent));
         receiver.read_exact(&mut received)
     });
-    moved.map_err(|error| LabError::unmet(format!("TCP to {address}: {error}")))?;
+    moved.map_err(|error| Error::unmet(format!("TCP to {address}: {error}")))?;
     expect_that(received == sent, || {
         format!("TCP to {address} has changed the data")
     })

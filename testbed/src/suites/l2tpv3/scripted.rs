@@ -4,17 +4,19 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::caller::v3::{Options, Translator};
+use holdfast_lab::caller::{ScriptedLac, data_message};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_protocol::Settings as TunnelSettings;
 use holdfast_protocol::avp::Accm;
 use holdfast_protocol::header::{self, Packet};
-use holdfast_protocol::{Settings as TunnelSettings, v3::iana::circuit_status};
+use holdfast_protocol::v3::iana::circuit_status;
 
 use super::bed::{Bed, LAC, SECRET, restart};
-use crate::caller::v3::{Options, Translator};
-use crate::caller::{ScriptedLac, data_message};
-use crate::faults::node_api;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// The name that [`ScriptedLac`] gives the first subscriber of tunnel 1.
 const USER: &str = "[ppp]\nauth = [\"pap\"]\n\n[[user]]\nname = \"257\"\npassword = \"pw\"\n";
@@ -39,7 +41,7 @@ impl Peer {
             ..TunnelSettings::default()
         };
         Ok(Self {
-            socket: socket.map_err(LabError::unmet)?,
+            socket: socket.map_err(Error::unmet)?,
             lac: ScriptedLac::new(Duration::ZERO, SocketAddr::new(bed.ends[0], 0), 1, 1, settings),
             translator: Translator::new(Options {
                 secret: Some(SECRET.into()),
@@ -113,7 +115,7 @@ impl Peer {
             // Anything shorter is an ACK.
             self.receive()
                 .filter(|answer| answer.len() > 64)
-                .ok_or_else(|| LabError::unmet("no SCCRP"))
+                .ok_or_else(|| Error::unmet("no SCCRP"))
         })
     }
 
@@ -127,14 +129,14 @@ impl Peer {
             .line
             .connection
             .send_link_info(session, accm)
-            .map_err(LabError::unmet)?;
+            .map_err(Error::unmet)?;
         self.wait_for_circuit(node, status == circuit_status::ACTIVE)
     }
 
     fn wait_for_circuit(&mut self, node: &NodeUnderTest, is_active: bool) -> Result<()> {
         retry(|| {
             self.exchange();
-            let sessions = node_api::sessions(&node.socket()).map_err(LabError::unmet)?;
+            let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
             let open = sessions.iter().filter(|session| session.state == "open");
             let shown: Vec<_> = open
                 .filter_map(|session| Some(session.pseudowire.as_ref()?.circuit_active))
@@ -180,14 +182,14 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
     // The tunnel must find its secret under another name.
     let file = node.folder().join("holdfast.toml");
     let renamed = std::fs::read_to_string(&file)
-        .map_err(LabError::unmet)?
+        .map_err(Error::unmet)?
         .replace("\"any\"", "\"renamed\"");
-    std::fs::write(file, renamed).map_err(LabError::unmet)?;
+    std::fs::write(file, renamed).map_err(Error::unmet)?;
     restart(&mut node)?;
     peer.wait_for_circuit(&node, false)?;
     retry(|| {
         let is_answered = peer.gets_echo();
-        let status = node_api::status(&node.socket()).map_err(LabError::unmet)?;
+        let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
         expect_that(
             !is_answered && node_api::drops(&status, "circuit_down") > 0,
             || "V-40: frames are not held back".to_owned(),

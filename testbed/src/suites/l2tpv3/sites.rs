@@ -3,12 +3,14 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+
 use super::bed::{Bed, LAC, SECRET, printed};
-use crate::faults::node_api;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// The keys of each site, and what `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [
@@ -74,7 +76,7 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
     let mut nodes = [near, far];
     let result = play(&bed, &mut nodes);
     result.map_err(|error| {
-        LabError::unmet(format!(
+        Error::unmet(format!(
             "{error}\n{}\n{}",
             nodes[0].daemon.tail(),
             nodes[1].daemon.tail()
@@ -87,14 +89,14 @@ fn play(bed: &Bed, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
     let before = sessions(&nodes[1])?;
     expect_tunnels(&nodes[1])?;
     for end in [1, 0] {
-        nodes[end].daemon.kill().map_err(LabError::unmet)?;
+        nodes[end].daemon.kill().map_err(Error::unmet)?;
         // V-46: the other node gets "port unreachable" and "protocol unreachable" meanwhile.
         for number in 0..SITES.len() {
             expect_that(ping(bed, 1 - end, number, "-W 0.1").is_err(), || {
                 "a dead node forwards".to_owned()
             })?;
         }
-        nodes[end].daemon.start().map_err(LabError::unmet)?;
+        nodes[end].daemon.start().map_err(Error::unmet)?;
         retry(|| ping_all(bed))?;
     }
     let old = format!("secret = \"{SECRET}\"");
@@ -102,8 +104,8 @@ fn play(bed: &Bed, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
     for (from, to) in [(&old, both.as_str()), (&both, "secret = \"another\"")] {
         for node in nodes.iter() {
             let file = node.folder().join("holdfast.toml");
-            let text = fs::read_to_string(&file).map_err(LabError::unmet)?;
-            fs::write(file, text.replace(from, to)).map_err(LabError::unmet)?;
+            let text = fs::read_to_string(&file).map_err(Error::unmet)?;
+            fs::write(file, text.replace(from, to)).map_err(Error::unmet)?;
             bed.ask(node, &["reload"])?;
             expect_accepted_messages(nodes)?;
         }
@@ -136,7 +138,7 @@ fn ping(bed: &Bed, from: usize, site: usize, options: &str) -> Result<String> {
 }
 
 fn sessions(node: &NodeUnderTest) -> Result<Vec<(u16, u16, u32)>> {
-    let sessions = node_api::sessions(&node.socket()).map_err(LabError::unmet)?;
+    let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
     let mut ids: Vec<_> = sessions
         .iter()
         .map(|info| (info.tunnel_id, info.session_id, info.peer_session_id))
@@ -146,7 +148,7 @@ fn sessions(node: &NodeUnderTest) -> Result<Vec<(u16, u16, u32)>> {
 }
 
 fn expect_tunnels(node: &NodeUnderTest) -> Result<()> {
-    let tunnels = node_api::tunnels(&node.socket()).map_err(LabError::unmet)?;
+    let tunnels = node_api::tunnels(&node.socket()).map_err(Error::unmet)?;
     let tunnels = tunnels.iter().filter(|info| info.version == 3);
     let mut found: Vec<_> = tunnels
         .map(|info| format!("{} {}", info.transport, info.digest.as_deref().unwrap_or("none")))
@@ -162,7 +164,7 @@ fn expect_accepted_messages(nodes: &[NodeUnderTest; 2]) -> Result<()> {
     let count = |name| -> Result<u64> {
         let of = |node: &NodeUnderTest| {
             Ok(node_api::counter(
-                &node_api::status(&node.socket()).map_err(LabError::unmet)?,
+                &node_api::status(&node.socket()).map_err(Error::unmet)?,
                 name,
             ))
         };
@@ -192,7 +194,7 @@ pub fn wrong_secret(program: &Path) -> Result<()> {
     // A raw socket on the node's own host also gets its own packets.
     run(&mut bed.call_from(&bed.far, SECRET, "--versions 3 --transport ip"))?;
     let said = printed(bed.call("a wrong one", "--versions 3 --timeout 2s"))?;
-    let status = node_api::status(&node.socket()).map_err(LabError::unmet)?;
+    let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
     let (refused, log) = (
         node_api::counter(&status, "control_digest_refused_total"),
         node.daemon.tail(),

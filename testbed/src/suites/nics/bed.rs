@@ -13,15 +13,15 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::cleanup;
+use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{Settings, USER};
 use tempfile::TempDir;
 
 use super::member::Member;
-use crate::cleanup;
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::load_generator::{Plan, Simulator};
-use crate::node_config::{Settings, USER};
 
 /// Two for the bond and one for `spare`, for each of three members.
 pub const IGB_CABLES: u8 = 9;
@@ -54,8 +54,7 @@ impl Bed {
         for address in [LAC, HOST] {
             router.ip(&format!("addr add {address}/32 dev lo"))?;
         }
-        let keys =
-            cleanup::temporary_folder("holdfast-keys-").map_err(|source| LabError::io("keys", source))?;
+        let keys = cleanup::temporary_folder("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
         let cluster = cluster_sections(program, &keys.path().join("keys"), nodes)?;
         let mut members = Vec::new();
         for id in 1..=nodes {
@@ -100,7 +99,7 @@ impl Bed {
     pub fn lac(&self) -> Result<Simulator> {
         let socket = self.router.enter(|| UdpSocket::bind((LAC, 0)))?;
         let socket = socket.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
-        let socket = socket.map_err(|source| LabError::io("the LAC's socket", source))?;
+        let socket = socket.map_err(|source| Error::io("the LAC's socket", source))?;
         let plan = Plan {
             target: (ANYCAST, 1701).into(),
             user: USER.into(),
@@ -109,16 +108,16 @@ impl Bed {
             ping_host: Some(HOST),
             ..Plan::default()
         };
-        Simulator::start_thread_on(&plan, vec![socket]).map_err(LabError::unmet)
+        Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)
     }
 
     /// Adds the nodes' logs to an error.
-    pub fn explain(&self, error: LabError) -> LabError {
+    pub fn explain(&self, error: Error) -> Error {
         let logs = self
             .members
             .iter()
             .map(|member| format!("\nnode {}:\n{}", member.id, member.log()));
-        LabError::unmet(format!("{error}{}", logs.collect::<String>()))
+        Error::unmet(format!("{error}{}", logs.collect::<String>()))
     }
 }
 

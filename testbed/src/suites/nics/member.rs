@@ -7,14 +7,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use holdfast::api::FastPathStatus;
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde_json::Value;
 
 use super::bed::Wiring;
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings};
 use crate::suites::keeper::wait_for;
 
 /// See the module.
@@ -39,7 +40,7 @@ impl Member {
             .map(String::from)
             .to_vec();
         let node = NodeUnderTest::with(program, &Settings { launcher, ..settings });
-        let mut node = node.map_err(|source| LabError::io("configuration", source))?;
+        let mut node = node.map_err(|source| Error::io("configuration", source))?;
         if wiring == Wiring::Veth {
             node.daemon
                 .set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
@@ -65,19 +66,19 @@ impl Member {
     }
 
     pub fn spawn(&mut self) -> Result<()> {
-        self.node.daemon.spawn().map_err(LabError::unmet)
+        self.node.daemon.spawn().map_err(Error::unmet)
     }
 
     /// Returns when the daemon has died too, a moment after its parent.
     pub fn kill(&mut self) -> Result<()> {
-        self.node.daemon.kill().map_err(LabError::unmet)?;
+        self.node.daemon.kill().map_err(Error::unmet)?;
         let lock = self.node.data_folder().join("lock");
         let free = File::open(&lock).and_then(|lock| lock.lock());
-        free.map_err(|source| LabError::io(&lock, source))
+        free.map_err(|source| Error::io(&lock, source))
     }
 
     pub fn terminate(&mut self) -> Result<()> {
-        let status = self.node.daemon.terminate().map_err(LabError::unmet)?;
+        let status = self.node.daemon.terminate().map_err(Error::unmet)?;
         expect_that(status.success(), || {
             format!("node {} ended with {status}", self.id)
         })
@@ -136,7 +137,7 @@ impl Member {
         let counts = run(self.namespace.command("cat").args(files))?;
         counts
             .lines()
-            .map(|count| count.parse::<usize>().map_err(LabError::unmet))
+            .map(|count| count.parse::<usize>().map_err(Error::unmet))
             .sum()
     }
 
@@ -148,12 +149,12 @@ impl Member {
     /// The number of tunnel groups that this member owns.
     pub fn groups(&self) -> Result<u64> {
         let status: Value =
-            serde_json::from_str(&self.order("cluster status --json")?).map_err(LabError::unmet)?;
+            serde_json::from_str(&self.order("cluster status --json")?).map_err(Error::unmet)?;
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
         let groups = nodes
             .find(|node| node["id"] == self.id)
             .and_then(|node| node["groups"].as_u64());
-        groups.ok_or_else(|| LabError::unmet(format!("node {} is missing in {status}", self.id)))
+        groups.ok_or_else(|| Error::unmet(format!("node {} is missing in {status}", self.id)))
     }
 
     /// Moves the default route to `spare`.

@@ -10,12 +10,14 @@ mod scenarios;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_host::command::own_program;
+use holdfast_host::{Error, Result};
+use holdfast_lab::emulated::Machine;
+use holdfast_lab::error::expect_that;
+
 use self::bed::Wiring;
 use super::cargo::transcribe;
 use super::{Context, Outcome};
-use crate::lab::emulated::Machine;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::own_program;
 
 /// The emulated machine takes about ten minutes of CPU time, and several times as long on a busy host.
 const LIMIT: Duration = Duration::from_secs(3600);
@@ -48,7 +50,7 @@ pub fn in_emulated_machine(node: &Path) {
 }
 
 fn on_igb(node: &Path) -> Result<()> {
-    let folder = tempfile::tempdir().map_err(|source| LabError::io("temporary directory", source))?;
+    let folder = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
     let machine = Machine::with_igb(bed::IGB_CABLES)?.with_program("holdfast", node);
     let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
     let (_, transcript) = transcribe(

@@ -6,11 +6,12 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast::io::netlink::Untracked;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, Simulator};
 
 use super::bed::{Bed, Wiring};
 use super::member::Member;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::load_generator::{Command, Simulator};
 use crate::suites::keeper::{wait_for, wait_within};
 
 /// Three turns, each of which the leader reserves for 15 seconds longer than it takes.
@@ -38,7 +39,7 @@ pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
     Stage::play(Bed::build(program, wiring, 3)?, |stage| {
         let at_start = stage.resets()?;
         for (name, step) in steps {
-            step(stage).map_err(|error| LabError::unmet(format!("{name}: {error}")))?;
+            step(stage).map_err(|error| Error::unmet(format!("{name}: {error}")))?;
             stage.expect_resets(name, at_start)?;
         }
         // Each further member would add 15 seconds to the quick run.
@@ -100,7 +101,7 @@ impl Stage {
     fn firewall(&mut self) -> Result<()> {
         let add_rules = |member: &Member| {
             let made = member.namespace.enter(|| Untracked::make("elsewhere", &[9]))?;
-            made.map_err(|source| LabError::io("nftables", source))
+            made.map_err(|source| Error::io("nftables", source))
         };
         let rules = self
             .bed
@@ -189,9 +190,9 @@ impl Stage {
 
     /// Returns when the subscriber is in the XDP maps of node 1.
     fn call(&mut self) -> Result<()> {
-        self.lac.dial(1, None).map_err(LabError::unmet)?;
+        self.lac.dial(1, None).map_err(Error::unmet)?;
         wait_for("the call", || {
-            let report = self.lac.report().map_err(LabError::unmet)?;
+            let report = self.lac.report().map_err(Error::unmet)?;
             Ok(report.sessions_open == 1 && self.bed.members[0].fast_path().sessions == 1)
         })
     }
@@ -202,7 +203,7 @@ impl Stage {
             sessions: None,
             by: Default::default(),
         };
-        self.lac.ask(&all).map_err(LabError::unmet)?;
+        self.lac.ask(&all).map_err(Error::unmet)?;
         let is_empty = |member: &Member| member.fast_path().sessions == 0;
         wait_for("the end of the call", || {
             Ok(self.bed.members.iter().all(is_empty))
@@ -213,7 +214,7 @@ impl Stage {
     fn expect_pings(&mut self) -> Result<()> {
         let mut first = None;
         wait_for("answers to the subscriber's pings", || {
-            let report = self.lac.report().map_err(LabError::unmet)?;
+            let report = self.lac.report().map_err(Error::unmet)?;
             expect_that(report.sessions_lost == 0, || {
                 format!("a session was lost: {:?}", report.losses)
             })?;

@@ -4,11 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_dist::package;
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::{apt, cleanup};
+
 use super::FIRST;
-use crate::lab::apt;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::process::run;
-use crate::{cleanup, package};
 
 const UNITS: [&str; 3] = [
     "holdfast.service",
@@ -27,7 +29,7 @@ const SYSTEMD: &[&str] = &[
 
 pub fn check(node: &Path) -> Result<()> {
     let directory = cleanup::temporary_folder("holdfast-package-")
-        .map_err(|source| LabError::io("temporary directory", source))?;
+        .map_err(|source| Error::io("temporary directory", source))?;
     let (package, root) = (
         package::build(node, FIRST, directory.path())?,
         directory.path().join("root"),
@@ -56,7 +58,7 @@ fn verify_units(root: &Path) -> Result<()> {
     let libraries = format!("{0}/usr/lib/{host}/systemd:{0}/usr/lib/{host}", systemd.display());
     let units = root.join("usr/lib/systemd/system");
     for target in ["sysinit.target", "network-online.target"] {
-        fs::write(units.join(target), "[Unit]\n").map_err(|source| LabError::io(&units, source))?;
+        fs::write(units.join(target), "[Unit]\n").map_err(|source| Error::io(&units, source))?;
     }
     let mut verify = Command::new(systemd.join("usr/bin/systemd-analyze"));
     verify

@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::Lab;
+use holdfast_lab::debian::Debian;
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+
 use super::{FIRST, NEXT, PATIENCE, PREVIOUS, install, install_first, is_new, wait_for, with_log};
-use crate::lab::Lab;
-use crate::lab::debian::Debian;
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
 
 pub fn life(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
@@ -102,7 +104,7 @@ fn subscriber(host: &Guest, configuration: &str) -> Result<Dialup> {
     let value = |key: &str| {
         let mut lines = configuration.lines();
         let found = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(" = \"")?.strip_suffix('"'));
-        found.ok_or_else(|| LabError::unmet(format!("init writes no {key}")))
+        found.ok_or_else(|| Error::unmet(format!("init writes no {key}")))
     };
     let mut dialup = Dialup::new(host.address, "demo", value("password")?);
     dialup.secret = Some(value("secret")?.to_owned());

@@ -9,11 +9,13 @@ use std::path::{Path, PathBuf};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
+use holdfast_dist::package;
+use holdfast_host::{Error, Result};
+use holdfast_lab::debian::PATIENCE;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::{cleanup, node_program};
+
 use super::{Context, Outcome};
-use crate::lab::debian::PATIENCE;
-use crate::lab::error::{LabError, Result};
-use crate::lab::guest::Guest;
-use crate::{cleanup, node_program, package};
 
 const PREVIOUS: &str = "0.9";
 const FIRST: &str = "1.0";
@@ -32,7 +34,7 @@ pub fn run(context: &Context) -> Outcome {
             outcome.add(ROLLBACK, roll_back(node).map_err(|error| error.to_string()));
         }
         if context.long && LATER_RELEASE.contains(&context.filter) {
-            let next = node_program::build_next().map_err(LabError::unmet);
+            let next = node_program::build_next().map_err(Error::unmet);
             let played = next.and_then(|next| play(node, &next));
             outcome
                 .merge(played.unwrap_or_else(|error| {
@@ -44,8 +46,8 @@ pub fn run(context: &Context) -> Outcome {
 }
 
 fn roll_back(node: &Path) -> Result<()> {
-    let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(LabError::unmet)?;
-    let folder = cleanup::temporary_folder("holdfast-packages-").map_err(LabError::unmet)?;
+    let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(Error::unmet)?;
+    let folder = cleanup::temporary_folder("holdfast-packages-").map_err(Error::unmet)?;
     life::rollback(&[
         package::build(&previous, PREVIOUS, folder.path())?,
         package::build(node, FIRST, folder.path())?,
@@ -55,7 +57,7 @@ fn roll_back(node: &Path) -> Result<()> {
 /// Side by side, since guests mostly wait.
 fn play(node: &Path, next: &Path) -> Result<Outcome> {
     let folder = cleanup::temporary_folder("holdfast-packages-");
-    let folder = folder.map_err(|source| LabError::io("a folder for packages", source))?;
+    let folder = folder.map_err(|source| Error::io("a folder for packages", source))?;
     let packages = [
         package::build(node, FIRST, folder.path())?,
         package::build(next, NEXT, folder.path())?,
@@ -94,7 +96,7 @@ fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
     let until = Instant::now() + PATIENCE;
     while guest.run(script)?.status != 0 {
         if Instant::now() > until {
-            return Err(LabError::Timeout {
+            return Err(Error::Timeout {
                 what: what.to_owned(),
                 after: PATIENCE,
             });
@@ -104,9 +106,9 @@ fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
     Ok(())
 }
 
-fn with_log(host: &Guest, error: &dyn Display) -> LabError {
+fn with_log(host: &Guest, error: &dyn Display) -> Error {
     let log = host
         .run("journalctl --no-pager -n 80 -u holdfast")
         .map(|output| output.stdout);
-    LabError::unmet(format!("{error}\n{}", log.unwrap_or_default()))
+    Error::unmet(format!("{error}\n{}", log.unwrap_or_default()))
 }

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
+use holdfast_host::Result;
+use holdfast_lab::Lab;
+use holdfast_lab::debian::Debian;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+
 use super::{NEXT, install, install_first, is_new, wait_for, with_log};
-use crate::lab::Lab;
-use crate::lab::debian::Debian;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
 
 /// Three members on one host: the first as its service, the others beside it. systemd waits for 15 s where nobody asks for more.
 const CLUSTER: &str = r#"set -e

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use holdfast::aaa::accounting::interim;
 use holdfast::aaa::radius::dictionary::attribute;
 use holdfast::aaa::radius::{Code, Packet};
+use holdfast_host::{Error, Result};
+use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::load_generator::{Command, HangUp, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::signal::Signal;
 
-use super::Test;
-use super::script::{self as scripted, Request, Server};
+use super::script::{Request, Server};
 use super::stage::{Stage, server};
-use crate::lab::error::{LabError, Result};
-use crate::lab::freeradius::{FreeRadius, Record, SECRET};
-use crate::load_generator::{Command, HangUp, Simulator};
+use super::{Test, script as scripted};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -67,7 +67,7 @@ fn until_heard(stage: &Stage, radius: &FreeRadius, status: &str) -> Result<Recor
 
 fn number(record: &Record, name: &str) -> Result<u64> {
     let value = record.get(name).and_then(|value| value.parse().ok());
-    value.ok_or_else(|| LabError::unmet(format!("no {name} in {record:?}")))
+    value.ok_or_else(|| Error::unmet(format!("no {name} in {record:?}")))
 }
 
 /// Octets with their Gigawords.
@@ -85,17 +85,17 @@ fn ping(simulator: &mut Simulator) -> Result<u64> {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        simulator.ask(&command).map(drop).map_err(LabError::unmet)
+        simulator.ask(&command).map(drop).map_err(Error::unmet)
     };
     set(simulator, 10)?;
     let some = simulator.wait_until("answers", LIMIT, |report| report.pings_answered >= 100);
-    some.map_err(LabError::unmet)?;
+    some.map_err(Error::unmet)?;
     set(simulator, 0)?;
     let all = simulator.wait_until("all answers", LIMIT, |report| {
         report.pings_answered == report.pings_sent
     });
-    all.map_err(LabError::unmet)?;
-    Ok(simulator.report().map_err(LabError::unmet)?.pings_sent)
+    all.map_err(Error::unmet)?;
+    Ok(simulator.report().map_err(Error::unmet)?.pings_sent)
 }
 
 fn hang_up(simulator: &mut Simulator) -> Result<()> {
@@ -104,11 +104,11 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
         sessions: None,
         by: HangUp::Terminate,
     };
-    simulator.ask(&command).map_err(LabError::unmet)?;
+    simulator.ask(&command).map_err(Error::unmet)?;
     let gone = simulator.wait_until("the end of the session", LIMIT, |report| {
         report.sessions_open == 0
     });
-    gone.map(drop).map_err(LabError::unmet)
+    gone.map(drop).map_err(Error::unmet)
 }
 
 /// A record tells how many pings went each way.
@@ -156,8 +156,8 @@ fn octets(program: &Path) -> Result<()> {
     let due = first_interim(&start["Acct-Session-Id"]).saturating_sub(BEFORE_INTERIM);
     std::thread::sleep(due.saturating_sub(began.elapsed()));
     stage.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
-    stage.node.daemon.terminate().map_err(LabError::unmet)?;
-    stage.node.daemon.start().map_err(LabError::unmet)?;
+    stage.node.daemon.terminate().map_err(Error::unmet)?;
+    stage.node.daemon.start().map_err(Error::unmet)?;
     let interim = until_heard(&stage, &radius, "Interim-Update")?;
     expect_traffic(&stage, &interim, pings)?;
     hang_up(&mut bob)?;
@@ -205,9 +205,9 @@ fn down_for_a_while(program: &Path) -> Result<()> {
     }))?;
     let mut stage = Stage::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
     let (mut ada, _) = stage.expect_up("ada")?;
-    stage.node.daemon.kill().map_err(LabError::unmet)?;
+    stage.node.daemon.kill().map_err(Error::unmet)?;
     std::thread::sleep(DOWN);
-    stage.node.daemon.start().map_err(LabError::unmet)?;
+    stage.node.daemon.start().map_err(Error::unmet)?;
     hang_up(&mut ada)?;
     let begun = Instant::now();
     let said = |status: u32, kind: u8| {
@@ -244,8 +244,8 @@ fn dead_for_a_while(program: &Path) -> Result<()> {
     radius.signal(Signal::SIGSTOP)?;
     let pings = ping(&mut bob)?;
     hang_up(&mut bob)?;
-    stage.node.daemon.terminate().map_err(LabError::unmet)?;
-    stage.node.daemon.start().map_err(LabError::unmet)?;
+    stage.node.daemon.terminate().map_err(Error::unmet)?;
+    stage.node.daemon.start().map_err(Error::unmet)?;
     stage.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
     radius.signal(Signal::SIGCONT)?;
     let stop = until_heard(&stage, &radius, "Stop")?;

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use serde_json::{Value, json};
 
 use super::Test;
 use super::stage::{Stage, server};
-use crate::lab::error::{LabError, Result};
-use crate::lab::freeradius::{FreeRadius, SECRET};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -67,7 +67,7 @@ fn logins(program: &Path) -> Result<()> {
         .node
         .daemon
         .printed()
-        .map_err(|error| LabError::io("log", error))?;
+        .map_err(|error| Error::io("log", error))?;
     let lines: Vec<_> = log
         .lines()
         .filter(|line| line.contains("Mikrotik-Address-List"))
@@ -103,11 +103,11 @@ fn dry_run(program: &Path) -> Result<()> {
             .args(["radius", "test", user, "--json", "--auth", method, "--config"])
             .arg(stage.node.folder().join("holdfast.toml"));
         let output = command.env("HOLDFAST_RADIUS_PASSWORD", password).output();
-        let output = output.map_err(|error| LabError::io("holdfast radius test", error))?;
+        let output = output.map_err(|error| Error::io("holdfast radius test", error))?;
         let report = serde_json::from_slice::<Value>(&output.stdout);
         report
             .map(|report| (output.status.code(), report))
-            .map_err(|_| LabError::unmet(format!("{output:?}")))
+            .map_err(|_| Error::unmet(format!("{output:?}")))
     };
     let action = |report: &Value, name: &str| {
         let mut lines = report["attributes"].as_array().into_iter().flatten();

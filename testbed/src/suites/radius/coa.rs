@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use holdfast_host::Result;
+use holdfast_host::port::unused_port;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::load_generator::Authentication;
+use holdfast_lab::radclient;
+
 use super::Test;
 use super::stage::{Stage, server};
-use crate::daemon::unused_port;
-use crate::lab::error::{LabError, Result};
-use crate::lab::freeradius::{FreeRadius, SECRET};
-use crate::lab::radclient;
-use crate::load_generator::Authentication;
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -33,7 +34,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 fn orders(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let port = unused_port().map_err(|error| LabError::io("port", error))?;
+    let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
     let coa = format!(
         "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
@@ -93,7 +94,7 @@ fn orders(program: &Path) -> Result<()> {
 /// What is missing in its configuration is said by the log line, and with that it works.
 fn originated(program: &Path) -> Result<()> {
     for lines in ["", STAMPED] {
-        let port = unused_port().map_err(|error| LabError::io("port", error))?;
+        let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
         let lines = lines.replace("{ ", "{\n").replace(" }", "\n}");
         let radius = FreeRadius::start_with_orders(USERS, port, &lines)?;
         let coa = format!(

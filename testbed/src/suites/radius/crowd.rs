@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast::aaa::radius::Code;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::Authentication;
 
 use super::Test;
 use super::script::{Request, SECRET, Server};
 use super::stage::{Stage, server};
-use crate::lab::error::{LabError, Result};
-use crate::load_generator::Authentication;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "4,000 lines at once, 300 answers a second",
@@ -43,7 +43,7 @@ fn after_an_outage(program: &Path) -> Result<()> {
     let mut lines = stage.subscribers(LINES, "line%", "secret", Authentication::Pap)?;
     let begun = Instant::now();
     loop {
-        let report = lines.report().map_err(LabError::unmet)?;
+        let report = lines.report().map_err(Error::unmet)?;
         let up = u32::try_from(report.sessions_open).unwrap_or(0);
         if up == LINES {
             break;
@@ -54,7 +54,7 @@ fn after_an_outage(program: &Path) -> Result<()> {
         let under_way = u32::try_from(report.sessions_pending).unwrap_or(0);
         lines
             .dial(LINES - up - under_way.min(LINES - up), None)
-            .map_err(LabError::unmet)?;
+            .map_err(Error::unmet)?;
         std::thread::sleep(REDIAL);
     }
     let (answers, lost) = (

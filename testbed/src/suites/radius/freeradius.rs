@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
+use holdfast_lab::load_generator::{Authentication, SessionState};
+
 use super::Test;
 use super::stage::{Stage, server};
-use crate::lab::error::{LabError, Result};
-use crate::lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
-use crate::load_generator::{Authentication, SessionState};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -235,5 +236,5 @@ fn by_tls(program: &Path) -> Result<()> {
     let stage = open(&key, &format!("server_name = \"{SERVER_NAME}\""))?;
     let up = stage.expect_up("ada");
     up.map(drop)
-        .map_err(|error| LabError::unmet(format!("{error}\n{}", radius.log())))
+        .map_err(|error| Error::unmet(format!("{error}\n{}", radius.log())))
 }

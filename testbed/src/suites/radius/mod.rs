@@ -17,8 +17,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::Instant;
 
+use holdfast_host::{Error, Result};
+
 use super::{Context, Outcome};
-use crate::lab::error::{LabError, Result};
 
 /// A test with the program that is tested.
 struct Test {
@@ -48,7 +49,7 @@ fn run_all(program: &Path, context: &Context) -> Outcome {
     for test in tests.filter(|test| test.name.contains(&context.filter)) {
         let begun = Instant::now();
         let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
-        let result = result.unwrap_or_else(|_| Err(LabError::unmet("the test panicked")));
+        let result = result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")));
         let word = if result.is_ok() { "ok    " } else { "FAILED" };
         println!(
             "    {word} {} ({:.1} s)",

@@ -15,15 +15,20 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result, toolchain};
+use holdfast_lab::cleanup;
+use holdfast_lab::daemon::Daemon;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::l2tpns::L2tpns;
+use holdfast_lab::load_generator::{
+    Authentication, Command as Order, Plan, Session, SessionState, Simulator,
+};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::process::POLL;
+
 use super::Test;
-use crate::daemon::Daemon;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, Record, SECRET};
-use crate::lab::l2tpns::L2tpns;
-use crate::lab::namespace::Namespace;
-use crate::lab::process::{POLL, run};
-use crate::load_generator::{Authentication, Command as Order, Plan, Session, SessionState, Simulator};
-use crate::{cleanup, toolchain};
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: l2tpns and Holdfast behind the same LACs, moved one at a time and back",
@@ -72,9 +77,9 @@ fn moved(program: &Path) -> Result<()> {
     let radius = FreeRadius::start_beside(&site.access, RADIUS, &users(), OLD)?;
     let old = L2tpns::start(&site.old, &startup_config(), &format!("{OLD_POOL}\n"), &[])?;
     let new = Holdfast::import(program, &site, &old)?;
-    let blamed = |error: LabError| {
+    let blamed = |error: Error| {
         let (old, new) = (old.log(), new.daemon.tail());
-        LabError::unmet(format!(
+        Error::unmet(format!(
             "{error}\nl2tpns:\n{old}\nHoldfast:\n{new}\nFreeRADIUS:\n{}",
             radius.log()
         ))
@@ -140,7 +145,7 @@ fn journey(site: &Site, new: &Holdfast) -> Result<()> {
 }
 
 fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
-    let report = lac.report().map_err(LabError::unmet)?;
+    let report = lac.report().map_err(Error::unmet)?;
     let state = (report.sessions_open, report.sessions_lost, report.tunnels_lost);
     expect_that(state == (LINES.into(), 0, 0), || {
         format!("the other LAC is left alone: {report:?}")
@@ -149,12 +154,12 @@ fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
 
 /// One more line of the LAC dials, in the tunnel that is open.
 fn expect_refused(lac: &mut Simulator) -> Result<()> {
-    lac.dial(1, None).map_err(LabError::unmet)?;
+    lac.dial(1, None).map_err(Error::unmet)?;
     let settled = lac.wait_until("the end of one more call", LIMIT, |report| {
         report.sessions_asked > u64::from(LINES) && report.sessions_pending == 0
     });
-    settled.map_err(LabError::unmet)?;
-    let sessions = lac.sessions().map_err(LabError::unmet)?;
+    settled.map_err(Error::unmet)?;
+    let sessions = lac.sessions().map_err(Error::unmet)?;
     let last = sessions.last();
     let is_refused = last.is_some_and(|last| last.state == SessionState::Failed);
     expect_that(is_refused, || format!("the call is refused: {sessions:?}"))
@@ -164,7 +169,7 @@ fn until_gone(lac: &mut Simulator) -> Result<()> {
     let gone = lac.wait_until("the end of the LAC's sessions", LIMIT, |report| {
         report.sessions_open == 0
     });
-    gone.map(drop).map_err(LabError::unmet)
+    gone.map(drop).map_err(Error::unmet)
 }
 
 /// The namespaces; they go when it is dropped.
@@ -207,7 +212,7 @@ impl Site {
         for lns in [&site.old, &site.new] {
             let path = "/proc/sys/net/ipv4/ip_forward";
             lns.enter(|| fs::write(path, "1"))?
-                .map_err(|source| LabError::io(path, source))?;
+                .map_err(|source| Error::io(path, source))?;
         }
         Ok(site)
     }
@@ -220,7 +225,7 @@ impl Site {
             socket.set_nonblocking(true)?;
             Ok(socket)
         })?;
-        let socket = socket.map_err(|source: std::io::Error| LabError::io("a LAC's socket", source))?;
+        let socket = socket.map_err(|source: std::io::Error| Error::io("a LAC's socket", source))?;
         let plan = Plan {
             target: SocketAddr::from((lns, 1701)),
             source: IpAddr::V4(address),
@@ -232,16 +237,16 @@ impl Site {
             host_name: name.into(),
             ..Plan::default()
         };
-        let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(LabError::unmet)?;
+        let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)?;
         // l2tpns takes a second SCCRQ of one LAC for a repeat while its tunnel is not up.
         for (lines, all) in [(1, 1), (LINES - 1, LINES)] {
-            lac.dial(lines, None).map_err(LabError::unmet)?;
+            lac.dial(lines, None).map_err(Error::unmet)?;
             let up = lac.wait_until("all lines of the LAC", LIMIT, |report| {
                 report.sessions_open == u64::from(all)
             });
-            up.map_err(LabError::unmet)?;
+            up.map_err(Error::unmet)?;
         }
-        let sessions = lac.sessions().map_err(LabError::unmet)?;
+        let sessions = lac.sessions().map_err(Error::unmet)?;
         sessions
             .iter()
             .take(LINES as usize)
@@ -275,13 +280,13 @@ impl Site {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        lac.ask(&ping(100)).map_err(LabError::unmet)?;
+        lac.ask(&ping(100)).map_err(Error::unmet)?;
         let answered = lac.wait_until("answers from the core", LIMIT, |report| {
             report.pings_answered >= 3 * u64::from(LINES)
         });
-        answered.map_err(LabError::unmet)?;
-        lac.ask(&ping(0)).map_err(LabError::unmet)?;
-        let sessions = lac.sessions().map_err(LabError::unmet)?;
+        answered.map_err(Error::unmet)?;
+        lac.ask(&ping(0)).map_err(Error::unmet)?;
+        let sessions = lac.sessions().map_err(Error::unmet)?;
         let fixed = sessions.iter().find(|session| session.address == Some(FIXED));
         expect_that(fixed.is_some_and(|session| session.pings_answered > 0), || {
             format!("{FIXED} is reached from the core: {sessions:?}")
@@ -293,20 +298,20 @@ impl Site {
         let (name, address) = LACS[lac];
         let script = of_manual("drop session")?.replace("lac=10.10.0.11", &format!("lac={address}"));
         run(self.old.command("bash").args(["-c", &script]))?;
-        until_gone(simulator).map_err(|error| LabError::unmet(format!("{name}: {error}")))
+        until_gone(simulator).map_err(|error| Error::unmet(format!("{name}: {error}")))
     }
 }
 
 /// The fragment of docs/migration.md that holds this.
 fn of_manual(text: &str) -> Result<String> {
     let path = toolchain::workspace().join("docs/migration.md");
-    let page = fs::read_to_string(&path).map_err(|source| LabError::io(&path, source))?;
+    let page = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
     let mut fragments = page.split("```").skip(1).step_by(2);
     let fragment = fragments.find(|fragment| fragment.contains(text));
     let fragment = fragment.and_then(|fragment| fragment.split_once('\n'));
     fragment
         .map(|(_, lines)| lines.to_owned())
-        .ok_or_else(|| LabError::unmet(format!("{} has no fragment with {text}", path.display())))
+        .ok_or_else(|| Error::unmet(format!("{} has no fragment with {text}", path.display())))
 }
 
 fn expect_address(session: &Session, lac: &str, pool: &str) -> Result<()> {
@@ -335,7 +340,7 @@ struct Holdfast {
 impl Holdfast {
     /// Starts it with the old one's configuration, but for what has to differ while both run.
     fn import(program: &Path, site: &Site, old: &L2tpns) -> Result<Self> {
-        let io = |source| LabError::io("the new configuration", source);
+        let io = |source| Error::io("the new configuration", source);
         let folder = cleanup::temporary_folder("holdfast-moving-").map_err(io)?;
         let file = folder.path().join("holdfast.toml");
         let mut command = Command::new(program);
@@ -362,7 +367,7 @@ impl Holdfast {
         let place = |name: &str| folder.path().join(name).display().to_string();
         daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &place("data"));
         daemon.set_environment("HOLDFAST_API__SOCKET", &place("holdfast.sock"));
-        daemon.start().map_err(LabError::unmet)?;
+        daemon.start().map_err(Error::unmet)?;
         Ok(Self {
             daemon,
             folder,
@@ -373,7 +378,7 @@ impl Holdfast {
     /// Takes no further calls of a LAC, by the profile of the manual.
     fn send_elsewhere(&self, lac: &str) -> Result<()> {
         let file = self.folder.path().join("holdfast.toml");
-        let io = |source| LabError::io(&file, source);
+        let io = |source| Error::io(&file, source);
         let profile = of_manual("allowed = false")?.replace("bras-north", lac);
         let text = fs::read_to_string(&file).map_err(io)?;
         fs::write(&file, text.replacen("[[lac]]\n", &(profile + "\n[[lac]]\n"), 1)).map_err(io)?;

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use holdfast::aaa::radius::{Builder, Code};
 use holdfast::api::Fault;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, Session, SessionState};
+use holdfast_lab::node_api;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::Test;
 use super::script::{Request, SECRET, Server};
 use super::stage::{Stage, server};
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result};
-use crate::load_generator::{Authentication, Session, SessionState};
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "nobody notices a neighbour's record",
@@ -49,25 +49,25 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
     let radius = Server::start(Box::new(script))?;
     let stage = Stage::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(ALL, "%", "secret", Authentication::Pap)?;
-    simulator.dial(FIRST, None).map_err(LabError::unmet)?;
+    simulator.dial(FIRST, None).map_err(Error::unmet)?;
     let up = simulator.wait_until("the first ones", PATIENCE, |report| {
         report.sessions_open == u64::from(FIRST)
     });
-    up.map_err(LabError::unmet)?;
-    let sessions = simulator.sessions().map_err(LabError::unmet)?;
+    up.map_err(Error::unmet)?;
+    let sessions = simulator.sessions().map_err(Error::unmet)?;
     for address in sessions
         .iter()
         .filter_map(|session| session.address)
         .take(FORGOTTEN)
     {
-        node_api::inject(&stage.node.socket(), Fault::ForgetAddress(address)).map_err(LabError::unmet)?;
+        node_api::inject(&stage.node.socket(), Fault::ForgetAddress(address)).map_err(Error::unmet)?;
     }
-    simulator.dial(ALL - FIRST, None).map_err(LabError::unmet)?;
+    simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
     let settled = simulator.wait_until("the end of all set-ups", PATIENCE, |report| {
         report.sessions_asked >= u64::from(ALL) && report.sessions_pending == 0
     });
-    settled.map_err(LabError::unmet)?;
-    judge(&stage, &simulator.sessions().map_err(LabError::unmet)?)
+    settled.map_err(Error::unmet)?;
+    judge(&stage, &simulator.sessions().map_err(Error::unmet)?)
 }
 
 /// Who is online negotiated LCP as often as the first ones, who were alone, and once more for each refusal of his own.

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use holdfast::aaa::radius::dictionary::attribute;
 use holdfast::aaa::radius::{Code, Packet};
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, Command, HangUp, SessionState};
 
 use super::Test;
 use super::script::{Reply, Request, SECRET, Server};
 use super::stage::{Stage, dial, server};
-use crate::lab::error::{LabError, Result};
-use crate::load_generator::{Authentication, Command, HangUp, SessionState};
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "a redial gets in at once, and nobody else in the place of who is there",
@@ -55,7 +55,7 @@ fn redial(program: &Path) -> Result<()> {
         sessions: None,
         by: HangUp::PowerLoss,
     })
-    .map_err(LabError::unmet)?;
+    .map_err(Error::unmet)?;
     let again = dial(&mut ada)?;
     stage.expect(again.state == SessionState::Open, || {
         format!("after the loss of power: {again:?}")
@@ -67,7 +67,7 @@ fn redial(program: &Path) -> Result<()> {
     let there = stage.dial("ada", "secret", Authentication::Pap)?.1;
     let reason = there.reason.clone().unwrap_or_default();
     stage.expect(reason.contains("already logged in"), || format!("{there:?}"))?;
-    let sessions = ada.sessions().map_err(LabError::unmet)?;
+    let sessions = ada.sessions().map_err(Error::unmet)?;
     stage.expect(sessions[0].state == SessionState::Open, || {
         format!("who is there stays: {sessions:?}")
     })

@@ -8,12 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use holdfast::aaa::radius::{Builder, Code, Packet, verify_request};
+use holdfast_host::{Error, Result};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::RcvBufForce;
-
-use holdfast::aaa::radius::{Builder, Code, Packet, verify_request};
-
-use crate::lab::error::{LabError, Result};
 
 pub(super) const SECRET: &str = "scripted";
 /// How soon the end is noticed.
@@ -97,7 +95,7 @@ impl Server {
     }
 
     pub(super) fn start_on(port: u16, script: Script) -> Result<Self> {
-        let io = |source| LabError::io("scripted RADIUS server", source);
+        let io = |source| Error::io("scripted RADIUS server", source);
         let socket = UdpSocket::bind(("127.0.0.1", port)).map_err(io)?;
         socket.set_read_timeout(Some(TICK)).map_err(io)?;
         // A server takes requests from its socket at once, however slow it is to answer them.

@@ -8,13 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast::aaa::radius::Code;
+use holdfast_host::port::unused_port;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, SessionState};
 
 use super::Test;
 use super::script::{Reply, Request, SECRET, Server};
 use super::stage::{self, Stage, server};
-use crate::daemon::unused_port;
-use crate::lab::error::{LabError, Result};
-use crate::load_generator::{Authentication, SessionState};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -133,9 +133,7 @@ fn reject_behind_accept(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
     let (mut simulator, _) = stage.expect_up("bob")?;
-    let checked = simulator
-        .check(Duration::from_secs(10))
-        .map_err(LabError::unmet)?;
+    let checked = simulator.check(Duration::from_secs(10)).map_err(Error::unmet)?;
     stage.expect(checked.sessions_silent() == 0, || "the session lives on".into())
 }
 
@@ -158,7 +156,7 @@ fn address_in_use(program: &Path) -> Result<()> {
         Duration::from_secs(20),
         |report| report.sessions_open == 0,
     );
-    gone.map(drop).map_err(LabError::unmet)
+    gone.map(drop).map_err(Error::unmet)
 }
 
 fn truncated(program: &Path) -> Result<()> {
@@ -217,7 +215,7 @@ fn nonsense(program: &Path) -> Result<()> {
 }
 
 fn first_dead(program: &Path) -> Result<()> {
-    let nobody = unused_port().map_err(|error| LabError::io("port", error))?;
+    let nobody = unused_port().map_err(|error| Error::io("port", error))?;
     let radius = Server::start(Box::new(|request: &Request| vec![accept(request)]))?;
     let sections = server(nobody, 0, SECRET, FAST) + &server(radius.port, 0, SECRET, FAST);
     let stage = Stage::open(program, &sections)?;
@@ -234,7 +232,7 @@ fn first_dead(program: &Path) -> Result<()> {
 }
 
 fn both_dead_then_back(program: &Path) -> Result<()> {
-    let port = || unused_port().map_err(|error| LabError::io("port", error));
+    let port = || unused_port().map_err(|error| Error::io("port", error));
     let (first, second) = (port()?, port()?);
     let sections =
         server(first, 0, SECRET, FAST) + &server(second, 0, SECRET, FAST) + "[aaa]\npatience = \"20s\"\n";
@@ -243,7 +241,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
     let back = thread::spawn(move || {
         thread::sleep(Duration::from_secs(3));
         let start = |port| Server::start_on(port, Box::new(|request: &Request| vec![accept(request)]));
-        Ok::<_, LabError>((start(first)?, start(second)?))
+        Ok::<_, Error>((start(first)?, start(second)?))
     });
     let session = stage::dial(&mut simulator)?;
     let _servers = back.join().expect("it does not panic")?;
@@ -258,7 +256,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
 
 /// A failure for now is none of the subscriber's.
 fn nobody_answers(program: &Path) -> Result<()> {
-    let nobody = unused_port().map_err(|error| LabError::io("port", error))?;
+    let nobody = unused_port().map_err(|error| Error::io("port", error))?;
     let stage = Stage::open(program, &one(nobody, IMPATIENT))?;
     stage.expect_refused("bob", UNAVAILABLE)?;
     stage.expect_logged(&["user=bob", "no RADIUS server answered"])?;
@@ -302,17 +300,17 @@ fn killed_while_asking(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let mut stage = Stage::open(program, &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
-    simulator.dial(1, None).map_err(LabError::unmet)?;
+    simulator.dial(1, None).map_err(Error::unmet)?;
     while radius.requests().is_empty() {
         thread::sleep(Duration::from_millis(5));
     }
-    stage.node.daemon.kill().map_err(LabError::unmet)?;
+    stage.node.daemon.kill().map_err(Error::unmet)?;
     answers.store(true, Ordering::Relaxed);
-    stage.node.daemon.start().map_err(LabError::unmet)?;
+    stage.node.daemon.start().map_err(Error::unmet)?;
     let up = simulator.wait_until("the session", Duration::from_secs(60), |report| {
         report.sessions_open == 1
     });
-    up.map_err(LabError::unmet)?;
+    up.map_err(Error::unmet)?;
     let status = stage.status()?;
     let accepted = status.radius.first().map(|server| server.accepted);
     stage.expect(accepted == Some(1), || format!("granted once: {accepted:?}"))?;

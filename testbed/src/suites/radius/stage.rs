@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast::api::StatusReport;
-
-use crate::daemon::Daemon;
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::load_generator::{Authentication, Plan, Session, SessionState, Simulator};
-use crate::node_config::{NodeUnderTest, Settings};
+use holdfast_host::{Error, Result};
+use holdfast_lab::daemon::Daemon;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Authentication, Plan, Session, SessionState, Simulator};
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 /// How long a call may take to come up or to fail.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -58,10 +58,9 @@ impl Stage {
             sections: sections.to_owned(),
             ..Settings::default()
         };
-        let mut node =
-            NodeUnderTest::with(program, &settings).map_err(|error| LabError::io("node", error))?;
+        let mut node = NodeUnderTest::with(program, &settings).map_err(|error| Error::io("node", error))?;
         prepare(&mut node.daemon);
-        node.daemon.start().map_err(LabError::unmet)?;
+        node.daemon.start().map_err(Error::unmet)?;
         Ok(Self { node })
     }
 
@@ -81,7 +80,7 @@ impl Stage {
             authentication,
             ..Plan::default()
         };
-        Simulator::start_thread(&plan).map_err(LabError::unmet)
+        Simulator::start_thread(&plan).map_err(Error::unmet)
     }
 
     /// Dials once; the session as it is once the call is up or has failed.
@@ -120,11 +119,11 @@ impl Stage {
         let status = self.status()?;
         let row = status.counters.iter().find(|row| row.name == name);
         row.map(|row| row.value)
-            .ok_or_else(|| LabError::unmet(format!("no counter {name}")))
+            .ok_or_else(|| Error::unmet(format!("no counter {name}")))
     }
 
     pub(super) fn status(&self) -> Result<StatusReport> {
-        node_api::status(&self.node.socket()).map_err(LabError::unmet)
+        node_api::status(&self.node.socket()).map_err(Error::unmet)
     }
 
     /// A line of the node's log that holds all of these.
@@ -132,7 +131,7 @@ impl Stage {
         let deadline = Instant::now() + LOG_LIMIT;
         let found = loop {
             let printed = self.node.daemon.printed();
-            let printed = printed.map_err(|error| LabError::io("log", error))?;
+            let printed = printed.map_err(|error| Error::io("log", error))?;
             let found = printed
                 .lines()
                 .any(|line| parts.iter().all(|part| line.contains(part)));
@@ -154,15 +153,15 @@ impl Stage {
 
 /// Dials the first idle subscriber; the session as it is once the call is up or has failed.
 pub(super) fn dial(simulator: &mut Simulator) -> Result<Session> {
-    let before = simulator.report().map_err(LabError::unmet)?.sessions_asked;
-    simulator.dial(1, None).map_err(LabError::unmet)?;
+    let before = simulator.report().map_err(Error::unmet)?.sessions_asked;
+    simulator.dial(1, None).map_err(Error::unmet)?;
     let settled = simulator.wait_until("the end of the call's set-up", LIMIT, |report| {
         report.sessions_asked > before && report.sessions_pending == 0
     });
-    settled.map_err(LabError::unmet)?;
-    let sessions = simulator.sessions().map_err(LabError::unmet)?;
+    settled.map_err(Error::unmet)?;
+    let sessions = simulator.sessions().map_err(Error::unmet)?;
     let mut dialled = sessions.into_iter().rev();
     dialled
         .find(|session| session.state != SessionState::Idle)
-        .ok_or_else(|| LabError::unmet("nobody has dialled"))
+        .ok_or_else(|| Error::unmet("nobody has dialled"))
 }

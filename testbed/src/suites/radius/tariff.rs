@@ -9,16 +9,15 @@ use std::time::{Duration, Instant};
 
 use holdfast::aaa::radius::Code;
 use holdfast::api::SessionInfo;
+use holdfast_host::port::unused_port;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, Command, Plan, SessionState, Simulator};
+use holdfast_lab::{freeradius, node_api, radclient};
 
 use super::Test;
 use super::script::{Request, SECRET, Server};
 use super::stage::{Stage, dial, server};
 use crate::bench::Used;
-use crate::daemon::unused_port;
-use crate::faults::node_api;
-use crate::lab::error::{LabError, Result};
-use crate::lab::{freeradius, radclient};
-use crate::load_generator::{Authentication, Command, Plan, SessionState, Simulator};
 use crate::suites::cargo::transcribe;
 
 pub(super) const TESTS: &[Test] = &[Test {
@@ -54,7 +53,7 @@ const NEWCOMERS: u32 = 10_000;
 fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
     let accept = |request: &Request| vec![request.reply(Code::ACCESS_ACCEPT, |_| {})];
     let radius = Server::start(Box::new(accept))?;
-    let port = unused_port().map_err(|error| LabError::io("port", error))?;
+    let port = unused_port().map_err(|error| Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
     let coa = format!(
         "[coa]\nlisten = [\"{target}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
@@ -73,7 +72,7 @@ fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
 fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
     let file = stage.node.folder().join("orders");
     let orders = orders(&sessions(stage)?)?.join("\n\n");
-    fs::write(&file, orders).map_err(|error| LabError::io("orders", error))?;
+    fs::write(&file, orders).map_err(|error| Error::io("orders", error))?;
     let mut radclient = freeradius::radclient(None)?;
     radclient.args(["-s", "-t", "3", "-r", "4", "-p", ORDERS_AT_ONCE, "-f"]);
     radclient.arg(&file).args([&target.to_string(), "coa", SECRET]);
@@ -121,14 +120,14 @@ fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator
     let all = lines.wait_until("more pings than the rate limit allows", PINGS_LIMIT, |report| {
         report.pings_sent > allowed() && report.pings_answered > 0
     });
-    let (all, most) = (all.map_err(LabError::unmet)?, allowed());
+    let (all, most) = (all.map_err(Error::unmet)?, allowed());
     stage.expect(all.pings_answered <= most, || {
         format!("the rate limit allows at most {most} answers: {all:?}")
     })?;
     let other = neighbour.wait_until("more answers without a rate limit", PINGS_LIMIT, |report| {
         report.pings_answered > allowed()
     });
-    let other = other.map_err(LabError::unmet)?;
+    let other = other.map_err(Error::unmet)?;
     for report in [&all, &other] {
         let disturbed = report.sessions_lost + report.sessions_renegotiated + report.tunnels_lost;
         stage.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
@@ -151,17 +150,17 @@ fn everybody(stage: &Stage, subscribers: u32) -> Result<Simulator> {
         authentication: Authentication::Pap,
         ..Plan::default()
     };
-    let mut lines = Simulator::start_thread(&plan).map_err(LabError::unmet)?;
-    lines.dial(subscribers, Some(1_000)).map_err(LabError::unmet)?;
+    let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
+    lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
     let up = lines.wait_until("everybody is up", LIMIT, |report| {
         report.sessions_open == u64::from(subscribers)
     });
-    up.map_err(LabError::unmet)?;
+    up.map_err(Error::unmet)?;
     Ok(lines)
 }
 
 fn sessions(stage: &Stage) -> Result<Vec<SessionInfo>> {
-    node_api::sessions(&stage.node.socket()).map_err(LabError::unmet)
+    node_api::sessions(&stage.node.socket()).map_err(Error::unmet)
 }
 
 /// bit/s to the subscriber `line%`, who alone has it; `None` for others.
@@ -192,7 +191,7 @@ fn ping(simulator: &mut Simulator) -> Result<()> {
         fast_sessions: 1,
         fast_interval_us: PING_INTERVAL_US,
     };
-    simulator.ask(&command).map(drop).map_err(LabError::unmet)
+    simulator.ask(&command).map(drop).map_err(Error::unmet)
 }
 
 /// New subscribers dial one after the other until the orders are given; how many there were.

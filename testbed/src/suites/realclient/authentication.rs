@@ -2,13 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::Lab;
+use holdfast_lab::dialup::Client;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::image::Image;
+use holdfast_lab::process::POLL;
+use holdfast_lab::server::{Server, Settings};
+
 use super::{connect, explain, ping_host_behind, subscriber};
-use crate::lab::Lab;
-use crate::lab::dialup::Client;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::image::Image;
-use crate::lab::process::POLL;
-use crate::lab::server::{Server, Settings};
 
 /// How long a refusal may take.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(15);
@@ -133,7 +135,7 @@ fn wait_for_log(client: &Client, file: &str, text: &str) -> Result<()> {
     wait_until(&format!("{text:?} in the client's {file}"), || {
         client.guest.read(file).contains(text)
     })
-    .map_err(|error| LabError::unmet(format!("{error}\n{}", client.logs())))
+    .map_err(|error| Error::unmet(format!("{error}\n{}", client.logs())))
 }
 
 /// Waits for a condition.
@@ -141,7 +143,7 @@ fn wait_until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
     let deadline = Instant::now() + REFUSAL_LIMIT;
     while !holds() {
         if Instant::now() >= deadline {
-            return Err(LabError::Timeout {
+            return Err(Error::Timeout {
                 what: what.to_owned(),
                 after: REFUSAL_LIMIT,
             });

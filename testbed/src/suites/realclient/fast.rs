@@ -3,15 +3,17 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_host::Result;
+use holdfast_host::command::run;
+use holdfast_lab::capture::retry;
+use holdfast_lab::dialup::Dialup;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{PASSWORD, Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
 use super::{connect, explain, ping_host_behind};
-use crate::lab::capture::retry;
-use crate::lab::dialup::Dialup;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::image::Image;
-use crate::lab::process::run;
-use crate::lab::server::{PASSWORD, Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
 
 const USER: &str = "gina";
 const HELD: &str = r#"

@@ -2,18 +2,20 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_host::Result;
+use holdfast_lab::dialup::UP_LIMIT;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::l2tpns::L2tpns;
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::next_lns::{self, SECRET};
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
 use super::{PASSWORD, connect, explain, ping_host_behind, subscriber};
 use crate::bench::radius::{self, Radius};
-use crate::lab::dialup::UP_LIMIT;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::l2tpns::L2tpns;
-use crate::lab::namespace::Namespace;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
-use crate::next_lns::{self, SECRET};
 
 /// Where l2tpns listens.
 const NEXT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
@@ -41,7 +43,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     };
     let server = Server::start(&lab, &settings)?;
     let guest = lab.boot_guest()?;
-    let blamed = |error| crate::lab::error::LabError::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
+    let blamed = |error| holdfast_host::Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let (client, interface) = connect(&guest, &server, &subscriber(0)).map_err(blamed)?;
     expect_that(interface.local == SUBSCRIBER, || format!("{interface:?}"))?;
     explain(&server, ping_host_behind(&guest)).map_err(blamed)?;
@@ -85,7 +87,7 @@ pub fn from_l2tpns(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let blamed = |error| {
         let (lac, client) = (lac.log(), guest.read("pppd.log"));
-        crate::lab::error::LabError::unmet(format!("{error}\n-- l2tpns\n{lac}\n-- pppd\n{client}"))
+        holdfast_host::Error::unmet(format!("{error}\n-- l2tpns\n{lac}\n-- pppd\n{client}"))
     };
     let interface = dial_by_pppoe(&guest).map_err(blamed)?;
     expect_that(interface.starts_with("100.64."), || interface.clone())?;

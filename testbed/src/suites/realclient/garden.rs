@@ -3,16 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdfast_host::Result;
+use holdfast_lab::behind::Transfer;
+use holdfast_lab::dialup::Dialup;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab, radclient};
+
 use super::{connect, explain, ping_host_behind};
-use crate::lab::behind::Transfer;
-use crate::lab::dialup::Dialup;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, SECRET};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::radclient;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab};
 
 const PASSWORD: &str = "unpaid";
 const PORTAL: &str = "http://portal.example.net/pay";

@@ -5,17 +5,18 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast::api::types::SessionInfo;
+use holdfast_host::{Error, Result};
+use holdfast_lab::dhcp6::{global_address, name_servers, start_dhcp6c};
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, PASSWORD, Server, Settings};
+use holdfast_lab::{BEHIND_ADDRESS6, LNS_ADDRESS, Lab};
 use ipnet::Ipv6Net;
 
 use super::traffic::ping_from_behind;
 use super::{connect, explain, ping_host_behind};
-use crate::lab::dhcp6::{global_address, name_servers, start_dhcp6c};
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, PASSWORD, Server, Settings};
-use crate::lab::{BEHIND_ADDRESS6, LNS_ADDRESS, Lab};
 
 /// pppd's own option; without it, it does not ask for IPv6.
 const ASK: &str = "+ipv6";
@@ -149,7 +150,7 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
     let mut sessions = server.sessions()?;
     match (sessions.pop(), sessions.is_empty()) {
         (Some(session), true) => Ok(session),
-        _ => Err(LabError::unmet("there should be one session")),
+        _ => Err(Error::unmet("there should be one session")),
     }
 }
 

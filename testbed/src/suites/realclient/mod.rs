@@ -14,14 +14,15 @@ mod restart;
 mod sites;
 mod traffic;
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::dialup::{Client, Dialup, Interface};
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{PASSWORD, Server, USERS};
+use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS};
+
 use super::parallel::{LabTest, run_all};
 use super::{Context, Outcome};
-use crate::lab::dialup::{Client, Dialup, Interface};
-use crate::lab::error::{LabError, Result};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::server::{PASSWORD, Server, USERS};
-use crate::lab::{BEHIND_ADDRESS, LNS_ADDRESS};
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -245,7 +246,7 @@ fn connect<'g>(guest: &'g Guest, server: &Server, dialup: &Dialup) -> Result<(Cl
 
 /// Adds the daemon's log to a failure.
 fn explain<T>(server: &Server, result: Result<T>) -> Result<T> {
-    result.map_err(|error| LabError::unmet(format!("{error}\n-- holdfast\n{}", server.log())))
+    result.map_err(|error| Error::unmet(format!("{error}\n-- holdfast\n{}", server.log())))
 }
 
 /// Pings the host behind the LNS three times; every one must be answered.

@@ -1,17 +1,19 @@
 //! MPPE with pppd and the kernel's `ppp_mppe`.
 
+use holdfast_host::command::{own_program, run};
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{PASSWORD, Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::ipv6::{learned, ping_both_ways};
 use super::traffic::{TRANSFER_BYTES, expect_transfers, ping_from_behind};
 use super::{connect, explain, ping_host_behind};
-use crate::lab::capture::{Capture, retry};
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, SECRET};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::process::{own_program, run};
-use crate::lab::server::{PASSWORD, Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
 
 /// pppd logs this once CCP is open.
 const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
@@ -155,7 +157,7 @@ fn expect_encrypted(server: &Server, client: &Client<'_>, is_encrypted: bool) ->
             client.count_in_ppp_log(ENABLED) == usize::from(is_encrypted),
         ) {
             (true, true) => Ok(()),
-            _ => Err(LabError::unmet(format!(
+            _ => Err(Error::unmet(format!(
                 "MPPE should be {is_encrypted}, and is {shown:?}\n{}",
                 client.logs()
             ))),

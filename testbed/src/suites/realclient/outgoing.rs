@@ -1,14 +1,16 @@
 //! Outgoing calls, with xl2tpd as the peer that requests one and tshark as an independent decoder.
 
+use holdfast_host::Result;
+use holdfast_host::command::{own_program, run};
+use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::{explain, ping_host_behind};
-use crate::lab::capture::{Capture, retry};
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, SECRET};
-use crate::lab::image::Image;
-use crate::lab::process::{own_program, run};
-use crate::lab::server::{Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
 
 const NUMBER: &str = "0800123";
 const PASSWORD: &str = "only-for-this-number";

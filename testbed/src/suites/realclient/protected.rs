@@ -3,17 +3,20 @@
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{BEHIND_ADDRESS, LNS_CORE_ADDRESS, Lab};
+
 use super::{connect, explain, subscriber};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::process::run;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{BEHIND_ADDRESS, LNS_CORE_ADDRESS, Lab};
 
 /// Stands for any service of the host, such as SSH.
 const SERVICE: u16 = 2222;
@@ -37,7 +40,7 @@ impl Services {
         let mut threads = Vec::new();
         for port in ports {
             let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, *port);
-            let failed = |source| LabError::io("a service of the LNS's host", source);
+            let failed = |source| Error::io("a service of the LNS's host", source);
             let listener = lab.lns.enter(|| TcpListener::bind(address))?.map_err(failed)?;
             listener.set_nonblocking(true).map_err(failed)?;
             let over = over.clone();

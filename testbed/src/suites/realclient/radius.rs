@@ -3,14 +3,16 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::traffic::ping_from_behind;
 use super::{connect, explain, ping_host_behind};
-use crate::lab::dialup::{Client, Dialup};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::freeradius::{FreeRadius, SECRET};
-use crate::lab::image::Image;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 77);
 const PASSWORD: &str = "known to RADIUS alone";
@@ -45,7 +47,7 @@ fn judged(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<
     let dialup = Dialup::new(LNS_ADDRESS, "zoe", PASSWORD);
     let connected = connect(&guest, &server, &dialup);
     let (client, interface) =
-        connected.map_err(|error| LabError::unmet(format!("{error}\n-- FreeRADIUS\n{}", radius.log())))?;
+        connected.map_err(|error| Error::unmet(format!("{error}\n-- FreeRADIUS\n{}", radius.log())))?;
     expect_that(client.count_in_ppp_log(in_log) > 0, || {
         format!("no {in_log} in pppd's log\n{}", client.logs())
     })?;

@@ -2,13 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::dialup::{Client, Dialup, Interface};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::image::Image;
+use holdfast_lab::process::POLL;
+use holdfast_lab::server::{FIXED_ADDRESS, FIXED_USER, PASSWORD, Server, Settings};
+use holdfast_lab::{LNS_ADDRESS, Lab};
+
 use super::{connect, explain, ping_host_behind, subscriber};
-use crate::lab::dialup::{Client, Dialup, Interface};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::image::Image;
-use crate::lab::process::POLL;
-use crate::lab::server::{FIXED_ADDRESS, FIXED_USER, PASSWORD, Server, Settings};
-use crate::lab::{LNS_ADDRESS, Lab};
 
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 
@@ -83,7 +85,7 @@ fn expect_sessions(server: &Server, count: usize) -> Result<()> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            return Err(LabError::unmet(format!(
+            return Err(Error::unmet(format!(
                 "{count} sessions expected: {sessions:?}\n{}",
                 server.log()
             )));

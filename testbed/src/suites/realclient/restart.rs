@@ -4,13 +4,14 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast::api::types::SessionInfo;
+use holdfast_host::{Error, Result};
+use holdfast_lab::dialup::{Client, Interface};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{BEHIND_ADDRESS, Lab};
 
 use super::{connect, explain, ping_host_behind, subscriber};
-use crate::lab::dialup::{Client, Interface};
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::image::Image;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{BEHIND_ADDRESS, Lab};
 
 /// How long the daemon stays dead: longer than xl2tpd's and pppd's first retransmissions.
 const DEAD: Duration = Duration::from_secs(4);
@@ -101,7 +102,7 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
     let mut sessions = server.sessions()?;
     match (sessions.pop(), sessions.is_empty()) {
         (Some(session), true) => Ok(session),
-        (last, _) => Err(LabError::unmet(format!(
+        (last, _) => Err(Error::unmet(format!(
             "one session expected, not {last:?} and {sessions:?}"
         ))),
     }

@@ -5,20 +5,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use holdfast::api::SiteInfo;
+use holdfast_host::command::own_program;
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::l2tpns::L2tpns;
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{self, NodeUnderTest};
+use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::{BEHIND_ADDRESS, Lab};
 
 use super::explain;
 use super::traffic::{ping_from, ping_from_behind};
 use crate::bench::radius::{self, Radius};
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::l2tpns::L2tpns;
-use crate::lab::namespace::Namespace;
-use crate::lab::process::own_program;
-use crate::lab::server::{Server, Settings};
-use crate::lab::{BEHIND_ADDRESS, Lab};
-use crate::node_config::{self, NodeUnderTest};
 
 /// xl2tpd's file takes no blanks.
 const SECRET: &str = "between-two-sites";
@@ -50,12 +51,12 @@ fn wait_up(server: &Server) -> Result<SiteInfo> {
     loop {
         let answer = server.ask(&["sites", "--json"])?;
         let sites: Vec<SiteInfo> = serde_json::from_value(answer.clone())
-            .map_err(|error| LabError::unmet(format!("`holdfast sites --json`: {error} in {answer}")))?;
+            .map_err(|error| Error::unmet(format!("`holdfast sites --json`: {error} in {answer}")))?;
         match sites.into_iter().next() {
             Some(site) if site.state == "up" && !site.address.is_empty() => return Ok(site),
             _ if Instant::now() > deadline => {
                 let log = server.log();
-                return Err(LabError::unmet(format!(
+                return Err(Error::unmet(format!(
                     "the line does not come up: {answer}\n{log}"
                 )));
             }
@@ -78,7 +79,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     );
     let next = L2tpns::start(&lab.behind, &config, "100.66.0.0/24\n", &[])?;
     let server = Server::start(&lab, &site(NEXT, &format!("ipv6 = false\n{ROUTES}")))?;
-    let blamed = |error| LabError::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
+    let blamed = |error| Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let line = wait_up(&server).map_err(blamed)?;
     expect_that(line.address == GIVEN.to_string(), || format!("{line:?}"))?;
     // It routes our address to the line, and our end answers.
@@ -137,7 +138,7 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
             guest.read("xl2tpd.log")
         )
     };
-    let blamed = |error| LabError::unmet(format!("{error}\n{}", logs()));
+    let blamed = |error| Error::unmet(format!("{error}\n{}", logs()));
     let server = Server::start(&lab, &site(guest.address, &format!("{ROUTES}{keys}")))?;
     let line = wait_up(&server).map_err(blamed)?;
     expect_that(line.far_address == "192.168.200.1", || format!("{line:?}"))?;
@@ -186,7 +187,7 @@ impl Far {
             "/proc/sys/net/ipv6/conf/all/forwarding",
         ] {
             let forward = place.enter(|| std::fs::write(path, "1"))?;
-            forward.map_err(|source| LabError::io(path, source))?;
+            forward.map_err(|source| Error::io(path, source))?;
         }
         Ok(Self { place, beyond })
     }
@@ -206,7 +207,7 @@ impl Far {
             launcher: launcher.map(str::to_owned).to_vec(),
             ..node_config::Settings::default()
         };
-        let failed = |error: &dyn std::fmt::Display| LabError::unmet(format!("the far node: {error}"));
+        let failed = |error: &dyn std::fmt::Display| Error::unmet(format!("the far node: {error}"));
         let mut node = NodeUnderTest::with(&own_program().with_file_name("holdfast"), &settings)
             .map_err(|error| failed(&error))?;
         node.daemon.start().map_err(|error| failed(&error))?;
@@ -225,7 +226,7 @@ pub fn two_of_ours(image: &Image) -> Result<()> {
     let reach = |server: &Server, node: &NodeUnderTest| {
         let blamed = |error| {
             let log = node.daemon.tail();
-            LabError::unmet(format!("{error}\n-- the far node\n{log}"))
+            Error::unmet(format!("{error}\n-- the far node\n{log}"))
         };
         let pings = "-c 3 -i 0.2 -W 2";
         for to in [format!("{pings} {BEYOND}"), format!("-6 {pings} {BEYOND6}")] {
@@ -244,7 +245,7 @@ pub fn two_of_ours(image: &Image) -> Result<()> {
     thread::sleep(Duration::from_secs(2));
     server.resume()?;
     reach(&server, &node)?;
-    let failed = |error: crate::daemon::Error| LabError::unmet(format!("the far node: {error}"));
+    let failed = |error: holdfast_lab::daemon::Error| Error::unmet(format!("the far node: {error}"));
     node.daemon.kill().map_err(failed)?;
     thread::sleep(Duration::from_secs(2));
     node.daemon.start().map_err(failed)?;

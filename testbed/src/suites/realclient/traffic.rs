@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::behind::Transfer;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::server::{Server, Settings, USERS};
+use holdfast_lab::{BEHIND_ADDRESS, Lab};
+
 use super::{connect, explain, ping_host_behind, subscriber};
-use crate::lab::behind::Transfer;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::lab::server::{Server, Settings, USERS};
-use crate::lab::{BEHIND_ADDRESS, Lab};
 
 /// The guest's kernel makes a transfer slow: about two seconds of CPU time for each megabyte, both ways.
 pub(super) const TRANSFER_BYTES: usize = 10_000_000;
@@ -129,16 +131,14 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
     explain(&server, down(format!("-M do -s {fitting}")))?;
     explain(&server, down("-M dont -s 4000".to_owned()))?;
     match down(format!("-M do -s {}", fitting + 1)) {
-        Err(LabError::Command { output, .. }) => {
-            expect_that(output.contains(&format!("mtu = {mru}")), || {
-                format!(
-                    "a packet of {} octets with DF should be answered with mtu = {mru}:\n{output}",
-                    mru + 1
-                )
-            })?
-        }
+        Err(Error::Command { output, .. }) => expect_that(output.contains(&format!("mtu = {mru}")), || {
+            format!(
+                "a packet of {} octets with DF should be answered with mtu = {mru}:\n{output}",
+                mru + 1
+            )
+        })?,
         other => {
-            return Err(LabError::unmet(format!(
+            return Err(Error::unmet(format!(
                 "a packet larger than the MRU passed with DF set: {other:?}"
             )));
         }

@@ -16,7 +16,7 @@ use catalogue::{case_id, cases};
 use super::purity::{relative, sources};
 use super::unit::{self, TestRun};
 use super::{Context, Outcome};
-use crate::toolchain;
+use catalogue::SCENARIOS;
 
 const HEAD: &str = "# Which test proves which case\n\n\
     Made by `cargo testbed scenarios --write` from the names of the test functions;\n\

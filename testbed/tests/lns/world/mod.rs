@@ -30,15 +30,13 @@ use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Refusal, Table};
+use holdfast_lab::caller::{ScriptedLac as Lac, data_message};
 use holdfast_protocol::header::{self, ControlHeader, Packet};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, SessionId, SessionIds, Settings, TunnelId};
-use holdfast_testbed::caller::data_message;
 use holdfast_testbed::sim::runtime::Runtime;
 
 pub use careless::CARELESS_FROM;
-
-use holdfast_testbed::caller::ScriptedLac as Lac;
 
 const CONFIGURATION: &str = r#"
     [node]
@@ -298,7 +296,7 @@ impl World {
         &mut self,
         lac: usize,
         session: u16,
-        act: impl FnOnce(&mut holdfast_testbed::caller::Client, Duration),
+        act: impl FnOnce(&mut holdfast_lab::caller::Client, Duration),
     ) {
         let session = SessionId::new(session).expect("not zero");
         act(&mut self.lacs[lac].call(session).client, self.now);

@@ -15,17 +15,17 @@ use std::process::Command;
 use std::time::Duration;
 
 use holdfast::api::TunnelInfo;
+use holdfast_host::command::run;
+use holdfast_lab::cleanup;
+use holdfast_lab::cluster::membership;
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 use super::super::bed::{POOL, SINK, offload, sysctl};
 use super::super::cores::Cores;
 use super::super::counter::Counter;
 use super::super::cpu;
 use super::{Result, lac};
-use crate::chaos::membership;
-use crate::cleanup;
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
-use crate::node_config::{NodeUnderTest, Settings};
 
 /// The anycast address.
 pub const LNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 1701);
@@ -194,7 +194,7 @@ impl Bed {
     }
 
     /// Bytes of UDP payload that both members have sent to the outside.
-    pub fn arrived(&self) -> crate::lab::error::Result<u64> {
+    pub fn arrived(&self) -> holdfast_host::Result<u64> {
         self.members
             .iter()
             .map(|member| Ok(member.arrivals.read()?.payload()))

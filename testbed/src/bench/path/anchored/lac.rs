@@ -3,12 +3,12 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use holdfast_lab::caller::{ScriptedLac, data_message};
 use holdfast_protocol::Settings;
 use holdfast_protocol::header::{self, DataHeader, Packet};
 
 use super::bed::{Bed, LAC, LNS};
 use super::{Kind, Result};
-use crate::caller::{ScriptedLac, data_message};
 
 pub const SESSIONS: u16 = 100;
 

@@ -15,6 +15,15 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_host::command::run;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cleanup;
+use holdfast_lab::cluster::membership;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{Port, frame, start_qemu};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_lab::process::ProcessGroup;
 use serde::Serialize;
 
 use super::super::bed::{offload, sysctl};
@@ -22,14 +31,6 @@ use super::super::cores::Cores;
 use super::super::counter::Counter;
 use super::super::wheel::Threads;
 use super::{Case, Result};
-use crate::chaos::membership;
-use crate::cleanup;
-use crate::lab::capture::retry;
-use crate::lab::error::expect_that;
-use crate::lab::ethernet::{Port, frame, start_qemu};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::{ProcessGroup, run};
-use crate::node_config::{NodeUnderTest, Settings};
 
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
@@ -197,7 +198,7 @@ impl Bed {
             .join("\n")
     }
 
-    fn ask(&self, node: &NodeUnderTest, command: &str) -> crate::lab::error::Result<String> {
+    fn ask(&self, node: &NodeUnderTest, command: &str) -> holdfast_host::Result<String> {
         run(Command::new(&self.program)
             .args(command.split(' '))
             .arg("--socket")

@@ -47,7 +47,7 @@ pub struct EthernetResult {
 
 /// Measures every case `rounds` times, alternately.
 pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetResult> {
-    crate::lab::apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
+    holdfast_host::apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
     let cores = cores::Cores::divide(&cores::allowed()?, 1);
     let _buffers = super::bed::raise_buffers()?;
     let beds = Server::ALL

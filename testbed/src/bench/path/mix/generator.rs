@@ -7,6 +7,7 @@ use aya::maps::xdp::DevMap;
 use aya::maps::{Array, MapData};
 use aya::programs::{Xdp, XdpMode};
 use aya::{Ebpf, include_bytes_aligned};
+use holdfast_host::command::run;
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::time::ClockId;
@@ -16,7 +17,6 @@ use super::super::cores::Cores;
 use super::super::wheel::Threads;
 use super::Result;
 use super::traffic::{Frame, Traffic};
-use crate::lab::process::run;
 
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/mix.bpf.o");

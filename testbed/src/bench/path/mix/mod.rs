@@ -11,6 +11,8 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_lab::node_config::Settings;
+
 use self::generator::Generator;
 use self::report::{Measured, MixResult};
 use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, Traffic};
@@ -21,7 +23,6 @@ use super::run::LINK_PREFIXES;
 use super::server::{Kind, Server};
 use super::sessions::{Layout, Sessions};
 use super::wheel::Threads;
-use crate::node_config::Settings;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 

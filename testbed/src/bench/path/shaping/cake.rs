@@ -6,10 +6,11 @@
 
 use std::path::Path;
 
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+
 use super::super::bed::{Bed, POOL};
 use super::Result;
-use crate::lab::guest::Guest;
-use crate::lab::image::Image;
 
 /// Shapes both directions at this rate in Mbit/s, for as long as the guest exists. The bed is of no other use afterwards.
 pub fn start(bed: &Bed, rate: u32, folder: &Path) -> Result<Guest> {

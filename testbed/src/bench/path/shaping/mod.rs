@@ -6,13 +6,16 @@ mod cake;
 mod calls;
 mod line;
 
-use std::fmt;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use std::{fs, thread};
+use std::{fmt, fs, thread};
 
+use holdfast_host::command::run;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::process::ProcessGroup;
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::Serialize;
 use tun_rs::DeviceBuilder;
@@ -26,8 +29,6 @@ use super::packet::data_header;
 use super::server::{self, Kind, Server};
 use super::sessions::{Layout, Sessions};
 use super::tcp;
-use crate::lab::process::{ProcessGroup, run};
-use crate::node_config::Settings;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 

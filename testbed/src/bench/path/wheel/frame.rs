@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, SocketAddrV4, SocketAddrV6};
 
+use holdfast_host::Result;
+use holdfast_lab::load_generator::CallIds;
+
 use super::super::bed::{Bed, CORE, CORE6, SERVER, SINK, SINK6, hardware_address, lac_address};
 use super::super::cell::Direction;
 use super::super::packet::{HEADERS, PPP_IPV6, data_message, udp, udp6};
-use crate::lab::error::Result;
-use crate::load_generator::CallIds;
 
 /// `struct session`, and the first octets of a frame in it.
 pub const SESSION: usize = 120;

@@ -16,15 +16,17 @@ mod threads;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::namespace::Namespace;
+
 use super::bed::{Bed, SINK, lac_address};
 use super::cell::Direction;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::namespace::Namespace;
+use program::{Program, State};
 
 pub use frame::{HEAD, Load, Member};
 #[cfg(test)]
 pub use program::is_compiled_from;
-use program::{Program, State};
 pub use threads::Threads;
 
 /// Frames in the wheel. An interface of the bed holds 256, and a packet thread takes 64 at once.
@@ -137,7 +139,7 @@ fn last_state(wheel: &Program) -> Result<State> {
 
 /// Sends frames to the wheel from the server's host.
 fn fill(server: &Namespace, load: &Load<'_>) -> Result<()> {
-    let io = |source| LabError::io("the frames of the wheel", source);
+    let io = |source| Error::io("the frames of the wheel", source);
     let mut to = match load.direction {
         Direction::Up => SINK,
         Direction::Down => lac_address(0),

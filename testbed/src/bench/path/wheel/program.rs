@@ -6,12 +6,13 @@ use aya::maps::xdp::DevMap;
 use aya::maps::{Array, MapData};
 use aya::programs::{Xdp, XdpMode};
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::namespace::Namespace;
 use nix::net::if_::if_nametoindex;
 
 use super::Load;
 use super::frame::SESSION;
-use crate::lab::error::{LabError, Result, expect_that};
-use crate::lab::namespace::Namespace;
 
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/wheel.bpf.o");
@@ -92,14 +93,14 @@ impl Program {
     }
 }
 
-fn refused(error: impl std::error::Error) -> LabError {
+fn refused(error: impl std::error::Error) -> Error {
     let mut text = format!("the wheel: {error}");
     let mut source = error.source();
     while let Some(cause) = source {
         text = format!("{text}: {cause}");
         source = cause.source();
     }
-    LabError::unmet(text)
+    Error::unmet(text)
 }
 
 /// Whether an object of `testbed/bpf` has the digest of this source.
@@ -121,7 +122,7 @@ mod tests {
     use super::super::super::packet::{data_message, udp};
     use super::super::frame::tests::member;
     use super::*;
-    use crate::load_generator::CallIds;
+    use holdfast_lab::load_generator::CallIds;
 
     /// What the server sends a LAC for a subscriber, in a session of this number; `named` is whose the packet inside is.
     fn frame(session: u16, named: u32) -> Vec<u8> {

@@ -6,12 +6,13 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::namespace::Namespace;
+
 use super::super::bed::Bed;
 use super::super::cores::{self, Cores};
 use super::super::cpu;
-use crate::lab::error::{LabError, Result};
-use crate::lab::namespace::Namespace;
-use crate::lab::process::run;
 
 /// The kernel's threads, by their ids.
 #[derive(Debug)]
@@ -76,7 +77,7 @@ fn thread_of(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<
     let new: Vec<u32> = all().difference(&before).copied().collect();
     // Interfaces in others' namespaces may have this name.
     let [thread] = new[..] else {
-        return Err(LabError::unmet(format!(
+        return Err(Error::unmet(format!(
             "{} new threads receive for an interface {interface}",
             new.len()
         )));

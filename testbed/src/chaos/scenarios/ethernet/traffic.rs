@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::lab::capture::retry;
-use crate::lab::error::{Result, expect_that};
-use crate::lab::ethernet::{BROADCAST, Mac, Port, frame, read};
+use holdfast_host::Result;
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{BROADCAST, Mac, Port, frame, read};
 
 const INTERVAL: Duration = Duration::from_millis(5);
 

@@ -6,17 +6,19 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{COA_PORT, heard, name_of, of_subscribers, until};
-use crate::chaos::ailments::Ailment;
-use crate::chaos::bed::{Bed, POOL};
-use crate::chaos::disks::AUTOMATIC;
-use crate::chaos::error::Result;
+use holdfast_lab::cluster::ailments::Ailment;
+use holdfast_lab::cluster::bed::{Bed, POOL};
+use holdfast_lab::cluster::disks::AUTOMATIC;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::features::radius::{COA_PORT, name_of};
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{Record, SECRET};
+use holdfast_lab::load_generator::{Command, HangUp};
+use holdfast_lab::radclient;
+
+use super::{heard, of_subscribers, until};
 use crate::chaos::scenarios::restart::order;
-use crate::chaos::stage::Stage;
-use crate::lab::error::expect_that;
-use crate::lab::freeradius::{Record, SECRET};
-use crate::lab::radclient;
-use crate::load_generator::{Command, HangUp};
 
 /// A failure excuses one reporting interval, and this is more than three.
 const TRAFFIC: Duration = Duration::from_secs(18);

@@ -5,36 +5,23 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use super::super::super::bed::FIRST_LAC;
-use super::super::super::error::{Error, Result};
-use super::super::super::stage::Stage;
-use super::{PASSWORD, POLL};
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
+use holdfast_host::command::own_program;
+use holdfast_lab::cluster::bed::FIRST_LAC;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::features::radius::LINES;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
+
+use super::POLL;
 
 /// Subscribers in the database, each of whom may be in once. `%` is a number.
 const USER: &str = "q%";
-const LINES: u8 = 24;
 const TUNNELS: u32 = 8;
 /// Their LACs' addresses come after those of the others.
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 100);
 const LIMIT: Duration = Duration::from_secs(30);
 /// A lease that ends is free from the next second on.
 const LEASE_ENDS: Duration = Duration::from_secs(2);
-
-/// Twice as many addresses as there are subscribers, who take more in all: those that are not given back are missing.
-pub fn leases() -> Vec<Ipv4Addr> {
-    (1..=2 * LINES)
-        .map(|last| Ipv4Addr::new(198, 18, 9, last))
-        .collect()
-}
-
-/// For the server's `users` file.
-pub fn users() -> String {
-    format!(
-        "DEFAULT User-Name =~ \"^q\", Cleartext-Password := \"{PASSWORD}\", Simultaneous-Use := 1, Pool-Name := \"sql\"\n    Class = 0x73716c\n"
-    )
-}
 
 /// All are in, each node dies in turn, all hang up and dial again.
 pub fn takeovers(stage: &mut Stage) -> Result<()> {

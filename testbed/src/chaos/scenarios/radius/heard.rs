@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use crate::lab::freeradius::Record;
+pub use holdfast_lab::freeradius::Record;
 
 /// What may differ between two copies of a record: when and from where this one came.
 const OF_THE_COPY: [&str; 5] = [

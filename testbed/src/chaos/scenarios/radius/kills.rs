@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::relay::Held;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::load_generator::{Command, HangUp, Moment};
 use rand::RngExt;
 
-use super::super::super::error::{Error, Result};
-use super::super::super::relay::Held;
-use super::super::super::stage::Stage;
 use super::{judge, of_subscribers, until};
-use crate::load_generator::{Command, HangUp, Moment};
 
 /// Calls in a round.
 const FEW: u32 = 60;

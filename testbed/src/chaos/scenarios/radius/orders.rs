@@ -4,15 +4,16 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast::api::types::SessionInfo;
+use holdfast_lab::cluster::bed::Bed;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::features::radius::COA_PORT;
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::freeradius::{Record, SECRET};
+use holdfast_lab::load_generator::{Command, Impairment};
+use holdfast_lab::radclient;
 use rand::RngExt;
 
-use super::super::super::bed::Bed;
-use super::super::super::error::{Error, Result};
-use super::super::super::stage::Stage;
-use super::{COA_PORT, judge, of_subscribers, until};
-use crate::lab::freeradius::{Record, SECRET};
-use crate::lab::radclient;
-use crate::load_generator::{Command, Impairment};
+use super::{judge, of_subscribers, until};
 
 /// Sessions that orders are about.
 const FEW: u32 = 60;

@@ -3,13 +3,14 @@
 use std::net::SocketAddrV4;
 use std::time::{Duration, Instant};
 
+use holdfast_lab::cluster::bed::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::relay::{Held, Ports};
+use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::freeradius::SECRET;
+use holdfast_lab::load_generator::Command;
+
 use super::{judge, until};
-use crate::chaos::bed::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
-use crate::chaos::error::Result;
-use crate::chaos::relay::{Held, Ports};
-use crate::chaos::stage::Stage;
-use crate::lab::freeradius::SECRET;
-use crate::load_generator::Command;
 
 /// Longer than a node needs to prove that only its own requests fail.
 const OUTAGE: Duration = Duration::from_secs(15);

@@ -3,16 +3,17 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::caller::v3::Transport;
-use crate::chaos::bed::{ANYCAST, Bed, CORE, FIRST_LAC, LACS};
-use crate::chaos::error::Result;
-use crate::chaos::next_lns;
-use crate::faults::node_api;
-use crate::lab::capture::retry;
-use crate::lab::error::{LabError, expect_that};
-use crate::lab::process::own_program;
-use crate::load_generator::{Command, Plan, Simulator};
-use crate::node_config::NodeUnderTest;
+use holdfast_host::Error;
+use holdfast_host::command::own_program;
+use holdfast_lab::caller::v3::Transport;
+use holdfast_lab::capture::retry;
+use holdfast_lab::cluster::bed::{ANYCAST, Bed, CORE, FIRST_LAC, LACS};
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::next_lns;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::NodeUnderTest;
 
 /// Calls of each kind in one round. A LAC with outgoing calls makes one in eight.
 const CALLS: u32 = 8;
@@ -94,8 +95,8 @@ impl Callers {
                 host_name: name.into(),
                 tunnels: CALLS * ROUNDS_MAX,
                 sessions: CALLS * ROUNDS_MAX,
-                user: crate::node_config::USER.into(),
-                password: crate::node_config::USER.into(),
+                user: holdfast_lab::node_config::USER.into(),
+                password: holdfast_lab::node_config::USER.into(),
                 ping_interval_ms: 1_000,
                 ping_host: Some(CORE),
                 ..bed.plan()
@@ -120,7 +121,7 @@ impl Callers {
             lac.ask(&Command::Close)?;
         }
         Ok(retry(|| {
-            let mut open = node_api::tunnels(&bed.nodes[&1].socket()).map_err(LabError::unmet)?;
+            let mut open = node_api::tunnels(&bed.nodes[&1].socket()).map_err(Error::unmet)?;
             open.retain(|it| it.state != "closed" && KINDS.iter().any(|kind| kind.name == it.profile));
             expect_that(open.is_empty(), || format!("tunnels are not closed: {open:?}"))
         })?)

@@ -1,0 +1,362 @@
+//! Three nodes behind an anycast address: the one that owns most is killed, the others take over what it had. In the end
+//! two nodes are killed, and the last one keeps the subscribers online.
+//!
+//! The lab, the LACs and the judgement are those of the chaos scenarios. What is done to the nodes happens on a thread of
+//! its own, while this one draws what the subscribers see of it.
+
+use std::path::Path;
+use std::sync::Mutex;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use holdfast_lab::cluster::{self, ANYCAST, Bed, CORE, Error, Result, Spread, Stage, Verdict, View};
+use holdfast_lab::load_generator::{Command, Report, SinceMark};
+
+use super::Setting;
+use super::canvas::Canvas;
+use super::screen::Screen;
+
+const NODES: u8 = 3;
+const TUNNELS: u32 = 20;
+const SESSIONS: u32 = 200;
+/// Milliseconds between two BFD packets.
+const BFD_MS: u32 = 100;
+/// Milliseconds between two pings of a session; more where all together would be too many for a small machine.
+const PING_INTERVAL_MS: u32 = 20;
+const MAX_PINGS_PER_MS: u32 = 10;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
+/// Between two looks at who owns what; each is a process of its own.
+const VIEW_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node that is back is watched before it gets its groups.
+const REST: Duration = Duration::from_secs(1);
+/// A LAC that has had no answer by then gives its tunnel up.
+const ANSWER_LIMIT: Duration = Duration::from_secs(31);
+/// The cluster may take so long to agree again, or to carry out an order.
+const AGREE_LIMIT: Duration = Duration::from_secs(30);
+
+/// Plays the demonstration; whether the subscribers noticed nothing but silence.
+pub fn play(setting: &Setting, program: &Path, screen: Screen) -> Result<bool> {
+    let sessions = setting.sessions.unwrap_or(SESSIONS);
+    let mut show = Show::open(sessions, program, screen)?;
+    let mut seen = Vec::new();
+    let outcome = show.perform(setting, &mut seen);
+    let verdict = show.stage.finish("demo", outcome)?;
+    let report = show.stage.simulator.report()?;
+    summary(sessions, &report, &verdict, &seen);
+    Ok(verdict.passed() && report.sessions_open == u64::from(sessions))
+}
+
+/// The lab and its picture.
+struct Show {
+    stage: Stage,
+    canvas: Canvas,
+    /// The last one that a node gave.
+    view: Mutex<View>,
+    ping_interval_ms: u32,
+}
+
+/// What the subscribers saw of something done to a node.
+struct Seen {
+    what: &'static str,
+    node: u8,
+    since: SinceMark,
+    /// A bar for each sample, from right before it; absent if not everybody pings within each sample.
+    slow_motion: Option<String>,
+}
+
+impl Show {
+    fn open(sessions: u32, program: &Path, screen: Screen) -> Result<Self> {
+        let interval_ms = PING_INTERVAL_MS.max(sessions / MAX_PINGS_PER_MS);
+        let full_rate = f64::from(sessions) * 1000.0 / f64::from(interval_ms);
+        let mut canvas = Canvas::new(screen, full_rate);
+        canvas.say(&format!(
+            "building the lab: {NODES} nodes with anycast address {ANYCAST}, two BIRD routers, LACs and \
+             a core host"
+        ));
+        let setting = cluster::Setting {
+            sessions,
+            tunnels: TUNNELS.min(sessions),
+            seed: rand::random(),
+            sabotage: false,
+            sequencing: false,
+        };
+        let bed = Bed::build(&cluster::Settings {
+            program: program.to_owned(),
+            nodes: NODES,
+            bfd_ms: BFD_MS,
+            seed: setting.seed,
+            ..Default::default()
+        })?;
+        let tunnels = setting.tunnels;
+        canvas.say(&format!(
+            "connecting {sessions} subscribers over {tunnels} L2TP tunnels"
+        ));
+        let mut stage = Stage::open(bed, setting, None)?;
+        stage.begin()?;
+        stage.simulator.ask(&Command::Ping {
+            interval_ms: interval_ms.into(),
+            host: Some(CORE),
+            fast_sessions: 0,
+            fast_interval_us: 0,
+        })?;
+        let report = stage.simulator.report()?;
+        canvas.begin(&report);
+        canvas.say(&format!(
+            "all subscribers are online (median setup time {:.0} ms); each pings {CORE} every \
+             {interval_ms} ms",
+            report.setup_p50_ms
+        ));
+        canvas
+            .say("the bars show ping replies; tunnels are divided into groups, and one node owns each group");
+        let view = Mutex::new(stage.bed.view()?);
+        Ok(Self {
+            stage,
+            canvas,
+            view,
+            ping_interval_ms: interval_ms,
+        })
+    }
+
+    /// Everything, step by step; what was seen of each goes to `seen`.
+    fn perform(&mut self, setting: &Setting, seen: &mut Vec<Seen>) -> Result<()> {
+        self.watch(setting.watched)?;
+        let victim = self.stage.owner()?;
+        seen.push(self.kill(victim, setting.dead)?);
+        seen.push(self.start(victim)?);
+        seen.push(self.give_back(victim, setting.watched)?);
+        seen.push(self.kill(victim, setting.dead)?);
+        seen.push(self.kill_second(victim, setting.outage)?);
+        Ok(())
+    }
+
+    /// Leaves one node without a quorum.
+    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<Seen> {
+        let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
+        let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
+        let news = format!(
+            "kill -9 {pid}: node {second} is down too, and node {last} is alone for {} s",
+            outage.as_secs()
+        );
+        self.event('K', &news, |bed, view| {
+            bed.node(second)?.kill()?;
+            look(bed, view, outage)
+        })?;
+        let remaining = &self.stage.bed.node(last)?.ask(&["status"])?["ride_through_remaining_seconds"];
+        let remaining = remaining
+            .as_u64()
+            .ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
+        self.canvas.say(&format!(
+            "node {last} has no quorum: it takes no new calls, but keeps its subscribers online for another {remaining} s"
+        ));
+        self.seen("quorum lost by the kill", second)
+    }
+
+    /// Nothing is done.
+    fn watch(&mut self, time: Duration) -> Result<()> {
+        self.draw_while(|bed, view| look(bed, view, time))
+    }
+
+    /// Kills the owner of most groups.
+    fn kill(&mut self, node: u8, dead: Duration) -> Result<Seen> {
+        let groups = groups(&self.stage.bed.view()?, node);
+        let pid = self.stage.bed.node(node)?.pid().unwrap_or_default();
+        let news = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
+        self.event('K', &news, |bed, view| {
+            bed.node(node)?.kill()?;
+            look(bed, view, dead)
+        })?;
+        let left: Vec<_> = self.view().nodes.iter().map(owned).collect();
+        self.canvas
+            .say(&format!("tunnel groups after the failover: {}", left.join(", ")));
+        self.seen("kill", node)
+    }
+
+    /// Starts the node again and waits until it has caught up.
+    fn start(&mut self, node: u8) -> Result<Seen> {
+        let news = format!("restarting node {node}");
+        self.event('S', &news, |bed, view| {
+            bed.node(node)?.start()?;
+            bed.wait_routes()?;
+            agree(bed, view, |_| true)?;
+            look(bed, view, REST)
+        })?;
+        self.seen("start", node)
+    }
+
+    /// Orders the groups' return.
+    fn give_back(&mut self, node: u8, watched: Duration) -> Result<Seen> {
+        let id = node.to_string();
+        let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
+        self.event('U', &news, |bed, view| {
+            bed.node(node)?.ask(&["cluster", "undrain", &id])?;
+            agree(bed, view, |view| groups(view, node) > 0)?;
+            look(bed, view, watched)
+        })?;
+        self.seen("undrain", node)
+    }
+
+    /// Does something and waits until every tunnel has been answered since.
+    fn event(
+        &mut self,
+        mark: char,
+        news: &str,
+        work: impl FnOnce(&mut Bed, &Mutex<View>) -> Result<()> + Send,
+    ) -> Result<()> {
+        self.canvas.event(mark, news);
+        self.stage.simulator.ask(&Command::Mark)?;
+        self.draw_while(work)?;
+        let deadline = Instant::now() + ANSWER_LIMIT;
+        loop {
+            let since = since_mark(&self.stage.simulator.report()?)?;
+            // Those that have not been answered by then are counted.
+            if since.control_gaps_ms.iter().all(Option::is_some) || Instant::now() > deadline {
+                return Ok(());
+            }
+            self.watch(VIEW_INTERVAL)?;
+        }
+    }
+
+    /// Tells the gaps since the mark.
+    fn seen(&mut self, what: &'static str, node: u8) -> Result<Seen> {
+        let report = self.stage.simulator.report()?;
+        let seen = Seen {
+            what,
+            node,
+            since: since_mark(&report)?,
+            slow_motion: (self.ping_interval_ms == PING_INTERVAL_MS).then(|| self.canvas.slow_motion()),
+        };
+        self.canvas.say(&seen.gaps());
+        Ok(seen)
+    }
+
+    /// Takes sample after sample while `work` goes on beside.
+    fn draw_while(&mut self, work: impl FnOnce(&mut Bed, &Mutex<View>) -> Result<()> + Send) -> Result<()> {
+        let Self {
+            stage, canvas, view, ..
+        } = self;
+        let Stage { simulator, bed, .. } = stage;
+        let view = &*view;
+        std::thread::scope(|scope| {
+            let work = scope.spawn(move || work(bed, view));
+            let mut next = Instant::now();
+            while !work.is_finished() {
+                let report = simulator.report()?;
+                canvas.sample(&report, &lock(view));
+                next = (next + SAMPLE_INTERVAL).max(Instant::now());
+                sleep(next.saturating_duration_since(Instant::now()));
+            }
+            work.join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    fn view(&self) -> View {
+        lock(&self.view).clone()
+    }
+}
+
+impl Seen {
+    fn gaps(&self) -> String {
+        let data = Spread::of(&self.since.slow_gaps_ms);
+        let answered: Vec<f64> = self.since.control_gaps_ms.iter().flatten().copied().collect();
+        let control = Spread::of(&answered);
+        let mut text = format!(
+            "{} of node {}: data gap {:.0} / {:.0} ms, control gap {:.0} / {:.0} ms (median / longest)",
+            self.what, self.node, data.median, data.longest, control.median, control.longest
+        );
+        let silent = self.since.control_gaps_ms.len() - answered.len();
+        if silent > 0 {
+            text += &format!(", {silent} tunnels got no reply");
+        }
+        text
+    }
+}
+
+/// Asks for the view again and again.
+fn look(bed: &Bed, view: &Mutex<View>, time: Duration) -> Result<()> {
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        refresh(bed, view);
+        sleep(VIEW_INTERVAL.min(end.saturating_duration_since(Instant::now())));
+    }
+    Ok(())
+}
+
+/// Waits until the cluster is settled as is wanted.
+fn agree(bed: &Bed, view: &Mutex<View>, wanted: impl Fn(&View) -> bool) -> Result<()> {
+    let deadline = Instant::now() + AGREE_LIMIT;
+    while !(refresh(bed, view) && wanted(&lock(view))) {
+        if Instant::now() > deadline {
+            let last = lock(view).clone();
+            return Err(Error::Unmet(format!(
+                "the cluster did not converge within {} s: {last:?}",
+                AGREE_LIMIT.as_secs()
+            )));
+        }
+        sleep(VIEW_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Takes a new view; whether it is a settled one. Without a quorum the old one stays.
+fn refresh(bed: &Bed, view: &Mutex<View>) -> bool {
+    let Ok(new) = bed.view() else { return false };
+    let settled = new.is_settled();
+    *lock(view) = new;
+    settled
+}
+
+fn lock(view: &Mutex<View>) -> std::sync::MutexGuard<'_, View> {
+    view.lock().expect("nobody panics with it")
+}
+
+fn since_mark(report: &Report) -> Result<SinceMark> {
+    let since = report.since_mark.clone();
+    since.ok_or_else(|| Error::Unmet("the simulator has no mark".into()))
+}
+
+fn groups(view: &View, node: u8) -> u32 {
+    let members = view.nodes.iter();
+    members
+        .filter(|member| member.id == node)
+        .map(|member| member.groups)
+        .sum()
+}
+
+fn owned(member: &cluster::Member) -> String {
+    format!("node {} owns {}", member.id, member.groups)
+}
+
+/// The end: what the subscribers saw.
+fn summary(sessions: u32, report: &Report, verdict: &Verdict, seen: &[Seen]) {
+    println!();
+    println!("Results for {sessions} subscribers");
+    println!("  data gap: longest time without a ping reply, per session");
+    println!("  control gap: time until an L2TP HELLO is acknowledged, per tunnel");
+    println!("  bars: ping replies, one bar per 20 ms, starting 100 ms before the event");
+    println!();
+    for seen in seen {
+        println!("  {}", seen.gaps());
+        if let Some(bars) = &seen.slow_motion {
+            println!("    {bars}");
+        }
+    }
+    println!(
+        "  pings answered         {} of {}",
+        report.pings_answered, report.pings_sent
+    );
+    println!("  sessions up            {}", report.sessions_open);
+    println!("  sessions unresponsive  {}", verdict.sessions_silent);
+    println!("  control channels stuck {}", verdict.control_channels_stuck);
+    for (reason, count) in verdict.losses.iter().chain(&verdict.failures) {
+        println!("  {count} x {reason}");
+    }
+    for violation in verdict.violations() {
+        println!("  check failed: {violation}");
+    }
+    if let Some(evidence) = &verdict.evidence {
+        println!("  data and logs are kept in {}", evidence.display());
+    }
+    println!("  sessions renegotiated  {}", verdict.sessions_renegotiated);
+    println!("  sessions lost          {}", verdict.sessions_lost);
+}

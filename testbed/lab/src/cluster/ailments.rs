@@ -1,0 +1,58 @@
+//! Faults inside a node's process, on demand. A library that is preloaded into every node causes them.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use holdfast_host::command::run;
+
+use super::error::Result;
+
+const SOURCE: &str = include_str!("ailments.c");
+/// The environment variable that names a node's directory of ailments.
+pub const VARIABLE: &str = "AILMENTS";
+
+/// The library knows each by its name.
+#[derive(Clone, Copy, Debug)]
+pub enum Ailment {
+    /// Each sync takes 100 ms longer.
+    SlowDisk,
+    /// Syncs block.
+    StalledDisk,
+    /// Syncs fail with an I/O error.
+    FailingDisk,
+    /// No file can grow.
+    FullDisk,
+    /// Writes to standard error block, as on a full pipe.
+    BlockedLog,
+    /// The threads of the actors stop.
+    HungControlThread,
+    /// The wall clock is a year behind.
+    ClockBehind,
+}
+
+/// Compiles the library into `directory`.
+pub fn compile(directory: &Path) -> Result<PathBuf> {
+    let (source, library) = (directory.join("ailments.c"), directory.join("ailments.so"));
+    fs::write(&source, SOURCE)?;
+    let mut command = Command::new("cc");
+    command.args(["-shared", "-fPIC", "-O1", "-o"]);
+    command.arg(&library).arg(&source).arg("-ldl");
+    run(&mut command)?;
+    Ok(library)
+}
+
+/// The node with this directory has the ailment from now on.
+pub fn inflict(directory: &Path, ailment: Ailment) -> Result<()> {
+    fs::create_dir_all(directory)?;
+    File::create(directory.join(format!("{ailment:?}")))?;
+    Ok(())
+}
+
+/// Ends all ailments of the node with this directory.
+pub fn cure(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,732 @@
+//! The standing lab: LACs, two routers, the nodes between them, a host in the core, and the network between the nodes.
+//!
+//! ```text
+//!   lac ---- r1 ---+--- n1 ---+--- r2 ---- core          10.1.I.0/24 r1 - nI, 10.2.I.0/24 r2 - nI, 10.30.0.0/24 r1 - r2
+//!             |    +--- n2 ---+    |                     10.10.0.0/24 lac - r1, 10.20.0.0/24 r2 - core
+//!             |    +--- n3 ---+    |                     10.10.1.1 to .10 the LACs, 10.77.0.I the nodes among themselves
+//!             +--------------------+
+//! ```
+//!
+//! BIRD with BFD on the routers and beside each node; both routers spread over all nodes that announce (ECMP). The routers may run
+//! FRR instead, and need not be joined ([`Routers`]).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use holdfast_host::command::run;
+
+use super::error::{Error, Result};
+use super::features::{ipsec, l2tpv3, mppe, radius};
+use super::lines::{self, FarEnd};
+use super::mesh::{self, Mesh};
+use super::node::{Common, Node, View, lac_keys};
+use super::relay::Relay;
+use super::router::{Router, Routers, Side};
+use super::standing::{Faults, Recorder};
+use super::{ailments, membership, next_lns, wall};
+use crate::freeradius::FreeRadius;
+use crate::load_generator::Plan;
+use crate::namespace::Namespace;
+use crate::node_config::{self, NodeUnderTest};
+use crate::process::ProcessGroup;
+
+/// The address that LACs see.
+pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+/// The subscribers' addresses.
+pub const POOL: &str = "100.64.0.0/15";
+/// The host in the core that answers the subscribers' pings.
+pub const CORE: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 2);
+/// The same where there is IPv6.
+pub const CORE6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x20, 0, 0, 0, 0, 0, 2);
+/// The first LAC; the others follow.
+pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
+pub const LACS: u16 = 10;
+/// The highest node ID that has a certificate.
+pub const LAST_NODE: u8 = 9;
+/// The number, on the network between the nodes, of the place for strangers.
+const STRANGERS_ADDRESS: u8 = 250;
+/// How long the routers may take to see what they are to see.
+const ROUTES_LIMIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(10);
+
+/// How to build a bed.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The `holdfast` program.
+    pub program: PathBuf,
+    /// The stand-in for a later release, where one is wanted.
+    pub next_program: Option<PathBuf>,
+    pub nodes: u8,
+    /// The last of them is a witness.
+    pub witness: bool,
+    pub bfd_ms: u32,
+    /// FreeRADIUS in the core judges the subscribers, who have IPv6 if they want it.
+    pub radius: bool,
+    /// All sessions are passed on to an LNS in the core.
+    pub onward: bool,
+    /// The LACs must use IPsec in routed mode.
+    pub ipsec: bool,
+    /// The subscribers must use MPPE.
+    pub mppe: bool,
+    /// The transport of the simulated LACs, if they use L2TPv3.
+    pub l2tpv3: Option<crate::caller::v3::Transport>,
+    /// The nodes dial out themselves.
+    pub lines: bool,
+    pub seed: u64,
+    /// There is IPv6 even without `radius`.
+    pub ipv6: bool,
+    /// The nodes must have room for this many sessions, if that is more than usual.
+    pub sessions: u32,
+    /// Further sections of every node's configuration.
+    pub sections: String,
+}
+
+/// The lab; dropped, everything is gone. The order of the fields is that of their end.
+#[derive(Debug)]
+pub struct Bed {
+    /// For the standing checks, if there is RADIUS.
+    recorder: Option<Recorder>,
+    pub faults: Faults,
+    pub nodes: BTreeMap<u8, Node>,
+    /// Number 1 towards the LACs, number 2 towards the core.
+    routers: [Router; 2],
+    apart: bool,
+    pub mesh: Mesh,
+    /// Where the nodes' own lines lead.
+    pub far_end: Option<FarEnd>,
+    /// A namespace on the network between the nodes for who does not belong there, and what runs in it.
+    outside: Option<Outside>,
+    pub lac: Namespace,
+    /// The server, and what stands before it.
+    radius: Option<(FreeRadius, Relay)>,
+    /// The LNS to which sessions are passed on.
+    _next_lns: Option<NodeUnderTest>,
+    pub core: Namespace,
+    common: Common,
+    next_program: Option<PathBuf>,
+    /// The sections of each node that has a certificate, with all of them as members.
+    sections: BTreeMap<u8, String>,
+    folder: Folder,
+}
+
+/// Where strangers are.
+#[derive(Debug)]
+struct Outside {
+    stranger: Option<ProcessGroup>,
+    /// How many there were.
+    serial: u32,
+    namespace: Namespace,
+}
+
+/// A folder that goes with its owner.
+#[derive(Debug)]
+struct Folder(PathBuf);
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // What is left behind is removed by the next run.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+impl Bed {
+    /// Builds everything and starts the nodes.
+    pub fn build(settings: &Settings) -> Result<Self> {
+        Self::build_between(settings, Routers::default())
+    }
+
+    /// The same between other routers than usual.
+    pub fn build_between(settings: &Settings, routers: Routers) -> Result<Self> {
+        let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
+        let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
+        connect(&lac, &r1, &r2, &core)?;
+        if !routers.apart {
+            join(&r1, &r2)?;
+        }
+        let folder = std::env::temp_dir().join(lac.name());
+        fs::create_dir_all(&folder)?;
+        let ipv6 = settings.radius || settings.ipv6;
+        if ipv6 {
+            prepare_ipv6(&r2, &core)?;
+        }
+        let radius = match settings.radius {
+            true => {
+                // A node may ask from its address on the other side.
+                r2.ip("route add 10.1.0.0/16 via 10.30.0.1")?;
+                let server = FreeRadius::start_with_database(&core, &radius::users(), &radius::leases())?;
+                Some((server, Relay::start(&core, CORE)?))
+            }
+            false => None,
+        };
+        let next_lns = match settings.onward {
+            true => {
+                // It answers where the nodes call from.
+                r2.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
+                Some(next_lns::start(&settings.program, &core)?)
+            }
+            false => None,
+        };
+        let far_end = match settings.lines {
+            true => Some(FarEnd::start(
+                &settings.program,
+                &lac,
+                lac_keys(settings.mppe, settings.l2tpv3.is_some()),
+            )?),
+            false => None,
+        };
+        let start = |namespace, number| {
+            let side = Side {
+                number,
+                apart: routers.apart,
+                bfd_ms: settings.bfd_ms,
+                ipv6: ipv6 && number == 2,
+            };
+            Router::start(namespace, routers.program, side, &folder)
+        };
+        let faults = Faults::default();
+        let mut bed = Self {
+            recorder: None,
+            faults: faults.clone(),
+            nodes: BTreeMap::new(),
+            routers: [start(r1, 1)?, start(r2, 2)?],
+            apart: routers.apart,
+            mesh: Mesh::start(settings.seed)?,
+            far_end,
+            outside: None,
+            lac,
+            radius,
+            _next_lns: next_lns,
+            core,
+            common: Common {
+                faults,
+                program: settings.program.clone(),
+                folder: folder.clone(),
+                bfd_ms: settings.bfd_ms,
+                ailments: ailments::compile(&folder)?,
+                ipv6,
+                ipsec: settings.ipsec,
+                mppe: settings.mppe,
+                l2tpv3: settings.l2tpv3,
+                sessions: settings.sessions,
+                sections: [
+                    (settings.radius, radius::sections as fn() -> String),
+                    (settings.onward, next_lns::sections),
+                    (settings.ipsec, ipsec::sections),
+                    (settings.lines, lines::sections),
+                ]
+                .into_iter()
+                .filter(|(is_there, _)| *is_there)
+                .map(|(_, sections)| sections())
+                .chain([settings.sections.clone()])
+                .collect(),
+            },
+            next_program: settings.next_program.clone(),
+            sections: BTreeMap::new(),
+            folder: Folder(folder),
+        };
+        bed.start_nodes(settings)?;
+        Ok(bed)
+    }
+
+    /// The first nodes, up to when the routers see them.
+    fn start_nodes(&mut self, settings: &Settings) -> Result<()> {
+        if settings.radius {
+            self.recorder = Some(Recorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
+        }
+        let ids: Vec<u8> = (1..=settings.nodes).collect();
+        let witness = ids.last().copied().filter(|_| settings.witness);
+        if ids.len() > 1 {
+            let certified = (1..=LAST_NODE).map(|id| (id, mesh::address(id)));
+            let certified = certified.collect();
+            let Common { program, folder, .. } = &self.common;
+            self.sections =
+                membership::sections(program, &folder.join("cluster"), &certified, witness.as_slice())?;
+        }
+        for id in &ids {
+            let sections = self.sections_of(*id, &ids, false);
+            self.add_node(*id, &sections, witness == Some(*id))?;
+        }
+        for node in self.nodes.values_mut() {
+            node.spawn()?;
+        }
+        for node in self.nodes.values_mut() {
+            node.wait_ready()?;
+        }
+        self.wait_routes()?;
+        self.wait_shares()
+    }
+
+    /// Waits until the nodes of a new cluster have even shares, so that no group moves during a scenario for that reason.
+    fn wait_shares(&self) -> Result<()> {
+        let deadline = Instant::now() + ROUTES_LIMIT;
+        while self.nodes.len() > 1 && !self.view()?.has_even_shares() {
+            if Instant::now() > deadline {
+                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.view()?)));
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    /// What the configuration of a node says of the cluster when these are its members.
+    fn sections_of(&self, id: u8, members: &[u8], join: bool) -> String {
+        let all = self.sections.get(&id).map_or("", String::as_str);
+        membership::restricted(all, members, join)
+    }
+
+    /// All nodes' configurations name these members from the next start on.
+    pub fn set_members(&self, members: &[u8]) -> Result<()> {
+        self.nodes
+            .iter()
+            .try_for_each(|(id, node)| node.configure(&self.sections_of(*id, members, false)))
+    }
+
+    /// Starts one more node, which the cluster does not know yet; it waits to be added.
+    pub fn start_newcomer(&mut self, id: u8, members: &[u8]) -> Result<()> {
+        let sections = self.sections_of(id, members, true);
+        self.add_node(id, &sections, false)?;
+        self.node(id)?.spawn()
+    }
+
+    /// A namespace with its links for one more node, and the node, not started.
+    fn add_node(&mut self, id: u8, sections: &str, witness: bool) -> Result<()> {
+        let namespace = host(&format!("n{id}"))?;
+        for (router, number) in self.routers.iter().zip(1..) {
+            let far = format!("10.{number}.{id}.1/24");
+            let near = format!("10.{number}.{id}.2/24");
+            link(
+                &router.namespace,
+                &format!("n{id}"),
+                &far,
+                &namespace,
+                &format!("r{number}"),
+                &near,
+            )?;
+            if let Some(recorder) = &self.recorder {
+                recorder.capture(&router.namespace, id)?;
+            }
+        }
+        if self.common.ipv6 {
+            sysctl(&namespace, "../ipv6/conf/all/forwarding", "1")?;
+            let (far, near) = (router6(id), format!("fd00:2:{id}::2"));
+            let router = &self.router(2).namespace;
+            router.ip(&format!("-6 addr add {far}/64 dev n{id} nodad"))?;
+            namespace.ip(&format!("-6 addr add {near}/64 dev r2 nodad"))?;
+        }
+        self.mesh.connect(id, &namespace)?;
+        let node = Node::new(id, namespace, &self.common, sections, witness)?;
+        self.nodes.insert(id, node);
+        Ok(())
+    }
+
+    /// Joins the nodes by links of their own. The [`Mesh`] copies each packet in user space, which would distort a benchmark.
+    pub fn bypass_mesh(&self) -> Result<()> {
+        for (a, left) in &self.nodes {
+            for (b, right) in self.nodes.range(a + 1..) {
+                let [near, far] =
+                    [a, b].map(|id| format!("{} peer {}", mesh::address(*id), mesh::address(a + b - id)));
+                link(
+                    &left.namespace,
+                    &format!("m{b}"),
+                    &near,
+                    &right.namespace,
+                    &format!("m{a}"),
+                    &far,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a node, dead or alive, and its links away.
+    pub fn remove_node(&mut self, id: u8) -> Result<()> {
+        for router in &self.routers {
+            router.namespace.ip(&format!("link del n{id}"))?;
+        }
+        self.mesh.disconnect(id);
+        self.faults.remove(id);
+        let node = self.nodes.remove(&id);
+        node.map(drop)
+            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
+    }
+
+    /// What the LACs of the lab are to do: ten of them, each with an address of its own.
+    pub fn plan(&self) -> Plan {
+        let (user, password) = match self.radius {
+            Some(_) => (radius::USER, radius::PASSWORD),
+            None => (node_config::USER, node_config::USER),
+        };
+        Plan {
+            target: (ANYCAST, 1701).into(),
+            lacs: LACS,
+            source: FIRST_LAC.into(),
+            many_sources: true,
+            source_port: 1701,
+            user: user.into(),
+            password: password.into(),
+            ..Plan::default()
+        }
+    }
+
+    /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
+    pub fn with_version(&self, plan: Plan) -> Plan {
+        match self.common.l2tpv3 {
+            Some(transport) => l2tpv3::plan(plan, transport),
+            None => plan,
+        }
+    }
+
+    /// Who judges the subscribers.
+    pub fn radius(&self) -> Result<&FreeRadius> {
+        let none = || Error::Unmet("there is no FreeRADIUS here".into());
+        self.radius.as_ref().map(|(server, _)| server).ok_or_else(none)
+    }
+
+    /// What stands before that, where nodes ask.
+    pub fn relay(&self) -> Result<&Relay> {
+        let none = || Error::Unmet("there is no FreeRADIUS here".into());
+        self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
+    }
+
+    pub fn recorder(&self) -> Result<&Recorder> {
+        let none = || Error::Unmet("the standing checks need RADIUS".into());
+        self.recorder.as_ref().ok_or_else(none)
+    }
+
+    /// What server and relay have seen goes beside the nodes' logs, for whoever looks into a failure.
+    pub fn write_down_radius(&self) -> Result<()> {
+        if let Some((server, relay)) = &self.radius {
+            fs::write(self.folder().join("radius-requests"), server.requests())?;
+            fs::write(self.folder().join("radius-records"), server.records())?;
+            fs::write(self.folder().join("radius-relay"), relay.history())?;
+        }
+        Ok(())
+    }
+
+    pub fn node(&mut self, id: u8) -> Result<&mut Node> {
+        self.nodes
+            .get_mut(&id)
+            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
+    }
+
+    /// The program that the nodes run at first, and the one of a later release.
+    pub fn programs(&self) -> Result<[PathBuf; 2]> {
+        let next = self.next_program.clone();
+        let next = next.ok_or_else(|| Error::Unmet("there is no program of a later release".into()))?;
+        Ok([self.common.program.clone(), next])
+    }
+
+    /// The program that the nodes run at first.
+    pub fn program(&self) -> &Path {
+        &self.common.program
+    }
+
+    /// Where logs and data lie.
+    pub fn folder(&self) -> &Path {
+        &self.folder.0
+    }
+
+    /// Adds or deletes (`verb`) a static route that sends the traffic of all LACs to this node.
+    pub fn route_lacs_to(&self, verb: &str, node: u8) -> Result<()> {
+        self.faults.set_pinned((verb == "add").then_some(node));
+        let route = format!("route {verb} {ANYCAST}/32 via 10.1.{node}.2 metric 1");
+        Ok(self.routers[0].namespace.ip(&route).map(drop)?)
+    }
+
+    /// The options that pppd needs on this bed.
+    pub fn client_options(&self) -> &'static [&'static str] {
+        if self.common.mppe { mppe::OPTIONS } else { &[] }
+    }
+
+    /// Where the log of each node ends now.
+    pub fn log_ends(&self) -> Vec<usize> {
+        self.nodes.values().map(|node| node.printed_since(0).1).collect()
+    }
+
+    /// A complaint for each node that has withdrawn its routes since [`Self::log_ends`]. A killed process logs no withdrawal.
+    pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
+        let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
+            let (printed, _) = node.printed_since(*end);
+            printed.contains("has been silent") || printed.contains("withdrawn")
+        });
+        withdrew
+            .map(|(node, _)| format!("node {} withdrew its routes", node.id))
+            .collect()
+    }
+
+    /// The sum over all nodes of the counters whose names are wanted.
+    pub fn counted(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
+        let mut sum = 0;
+        for node in self.nodes.values() {
+            let status = node.ask(&["status", "--counters"])?;
+            let counters = status["counters"].as_array();
+            let counters = counters.ok_or_else(|| Error::Unmet("status shows no counters".into()))?;
+            let wanted = counters
+                .iter()
+                .filter(|row| row["name"].as_str().is_some_and(&is_wanted));
+            sum += wanted.filter_map(|row| row["value"].as_u64()).sum::<u64>();
+        }
+        Ok(sum)
+    }
+
+    /// How the cluster sees itself, by the first node that answers.
+    pub fn view(&self) -> Result<View> {
+        let mut first = None;
+        for node in self.nodes.values().filter(|node| node.pid().is_some()) {
+            match node.view() {
+                Ok(view) => return Ok(view),
+                Err(error) => first = first.or(Some(error)),
+            }
+        }
+        Err(first.unwrap_or_else(|| Error::Unmet("no node runs".into())))
+    }
+
+    /// The nodes that run and are to announce.
+    fn announcing(&self) -> usize {
+        let runs = |node: &&Node| node.pid().is_some() && !node.witness;
+        self.nodes.values().filter(runs).count()
+    }
+
+    /// The router towards the LACs (1) or towards the core (2).
+    pub fn router(&self, number: u8) -> &Router {
+        &self.routers[usize::from(number - 1)]
+    }
+
+    /// To which nodes the router towards the core sends what is for `prefix`.
+    pub fn nodes_for(&self, prefix: &str) -> Result<Vec<u8>> {
+        self.router(2).nodes_for(prefix)
+    }
+
+    /// Waits until both routers send to every node that runs.
+    pub fn wait_routes(&mut self) -> Result<()> {
+        let wanted = self.announcing();
+        let deadline = Instant::now() + ROUTES_LIMIT;
+        loop {
+            let seen = [
+                self.router(1).nodes_for(&ANYCAST.to_string())?,
+                self.router(2).nodes_for(POOL)?,
+            ];
+            if seen.iter().all(|nodes| nodes.len() == wanted) {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                let neighbours = self.routers.each_mut().map(Router::neighbours).concat();
+                return Err(Error::Unmet(format!(
+                    "the routers send to the nodes {seen:?}, not to {wanted}\n{neighbours}"
+                )));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// All links are up again, and no node is frozen or has an ailment.
+    pub fn heal(&mut self) -> Result<()> {
+        self.mesh.heal();
+        if let Ok(relay) = self.relay() {
+            relay.reconnect();
+        }
+        self.set_link_of_routers(true)?;
+        for router in &mut self.routers {
+            router.resume()?;
+            wall::open(&router.namespace)?;
+        }
+        for node in self.nodes.values() {
+            node.cure()?;
+            node.thaw()?;
+            wall::open(&node.namespace)?;
+            for router in &self.routers {
+                router.set_link(node.id, true)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A router loses power: all its links to nodes go down, and what it knew is gone.
+    pub fn kill_router(&mut self, number: u8) -> Result<()> {
+        let router = &mut self.routers[usize::from(number - 1)];
+        self.nodes
+            .keys()
+            .try_for_each(|node| router.set_link(*node, false))?;
+        router.kill();
+        Ok(())
+    }
+
+    /// It is back.
+    pub fn resume_router(&mut self, number: u8) -> Result<()> {
+        let router = &mut self.routers[usize::from(number - 1)];
+        router.resume()?;
+        self.nodes
+            .keys()
+            .try_for_each(|node| router.set_link(*node, true))
+    }
+
+    /// Takes the link between the two routers down, or up again, where there is one.
+    pub fn set_link_of_routers(&self, up: bool) -> Result<()> {
+        let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
+        match (self.apart, up) {
+            (true, _) => {}
+            (false, true) => {
+                r1.ip("link set r2 up")?;
+                r1.ip("route replace default via 10.30.0.2")?;
+                r2.ip("route replace 10.10.0.0/16 via 10.30.0.1")?;
+            }
+            (false, false) => {
+                r1.ip("link set r2 down")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a node of another cluster that says it is `number`, and that takes our nodes for the other members of its own.
+    ///
+    /// Returns the folder of that cluster's certificates.
+    pub fn invite_stranger(&mut self, number: u8) -> Result<PathBuf> {
+        let common = self.common.clone();
+        let mut members: BTreeMap<u8, Ipv4Addr> =
+            self.nodes.keys().map(|id| (*id, mesh::address(*id))).collect();
+        members.insert(number, mesh::address(STRANGERS_ADDRESS));
+        let outside = self.outside()?;
+        outside.serial += 1;
+        let name = format!("strangers{}", outside.serial);
+        let folder = common.folder.join(&name);
+        let sections = membership::sections(&common.program, &folder, &members, &[])?;
+        let config = folder.join("holdfast.toml");
+        let settings = node_config::Settings {
+            id: u64::from(number),
+            sections: sections[&number].clone(),
+            ..node_config::Settings::default()
+        };
+        let address = (Ipv4Addr::LOCALHOST, 1701).into();
+        fs::write(
+            &config,
+            node_config::config(&folder, &folder.join("data"), address, &settings),
+        )?;
+        fs::set_permissions(&config, fs::Permissions::from_mode(0o600))?;
+        let log = File::create(folder.join("log"))?;
+        let mut command = outside.namespace.command(&common.program);
+        command
+            .args(["run", "--config"])
+            .arg(&config)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        outside.stranger = Some(ProcessGroup::spawn(&mut command)?);
+        Ok(folder)
+    }
+
+    pub fn dismiss_stranger(&mut self) {
+        if let Some(outside) = &mut self.outside {
+            outside.stranger = None;
+        }
+    }
+
+    /// Does something where a stranger would be.
+    pub fn beside(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
+        Ok(self.outside()?.namespace.enter(work)??)
+    }
+
+    fn outside(&mut self) -> Result<&mut Outside> {
+        if self.outside.is_none() {
+            let namespace = host("outside")?;
+            self.mesh.connect(STRANGERS_ADDRESS, &namespace)?;
+            self.outside = Some(Outside {
+                stranger: None,
+                serial: 0,
+                namespace,
+            });
+        }
+        Ok(self.outside.as_mut().expect("just made"))
+    }
+
+    /// Takes the link between a router (1 or 2) and a node down, or up again.
+    pub fn set_router_link(&self, router: u8, node: u8, up: bool) -> Result<()> {
+        self.router(router).set_link(node, up)
+    }
+}
+
+/// Router 2's address towards a node.
+pub fn router6(node: u8) -> Ipv6Addr {
+    Ipv6Addr::new(0xfd00, 2, node.into(), 0, 0, 0, 0, 1)
+}
+
+/// The LACs and the core with their routers.
+fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Namespace) -> Result<()> {
+    link(lac, "r1", "10.10.0.2/24", r1, "lac", "10.10.0.1/24")?;
+    link(core, "r2", &format!("{CORE}/24"), r2, "core", "10.20.0.1/24")?;
+    lac.ip("route add local 10.10.1.0/24 dev lo")?;
+    lac.ip("route add default via 10.10.0.1")?;
+    r1.ip("route add 10.10.0.0/16 via 10.10.0.2")?;
+    core.ip("route add default via 10.20.0.1")?;
+    // Flows of a LAC by their ports, flows to a subscriber by his address.
+    sysctl(r1, "fib_multipath_hash_policy", "1")?;
+    sysctl(r2, "fib_multipath_hash_policy", "0")
+}
+
+/// Each router knows the other's side through it.
+fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
+    link(r1, "r2", "10.30.0.1/24", r2, "r1", "10.30.0.2/24")?;
+    r1.ip("route add default via 10.30.0.2")?;
+    r2.ip("route add 10.10.0.0/16 via 10.30.0.1")?;
+    Ok(())
+}
+
+/// IPv6 between the core and its router; the nodes' links follow with the nodes.
+fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
+    sysctl(router, "../ipv6/conf/all/forwarding", "1")?;
+    router.ip("-6 addr add fd00:20::1/64 dev core nodad")?;
+    core.ip(&format!("-6 addr add {CORE6}/64 dev r2 nodad"))?;
+    core.ip("-6 route add default via fd00:20::1")?;
+    Ok(())
+}
+
+/// A namespace that forwards.
+fn host(role: &str) -> Result<Namespace> {
+    let namespace = Namespace::create(role)?;
+    sysctl(&namespace, "ip_forward", "1")?;
+    for scope in ["all", "default"] {
+        sysctl(&namespace, &format!("conf/{scope}/rp_filter"), "0")?;
+        sysctl(
+            &namespace,
+            &format!("conf/{scope}/ignore_routes_with_linkdown"),
+            "1",
+        )?;
+    }
+    Ok(namespace)
+}
+
+/// Sets a knob below `net/ipv4` of a namespace.
+fn sysctl(namespace: &Namespace, name: &str, value: &str) -> Result<()> {
+    let path = format!("/proc/sys/net/ipv4/{name}");
+    namespace.enter(|| fs::write(&path, value))??;
+    Ok(())
+}
+
+/// A cable between two namespaces.
+fn link(
+    left: &Namespace,
+    left_device: &str,
+    left_address: &str,
+    right: &Namespace,
+    right_device: &str,
+    right_address: &str,
+) -> Result<()> {
+    left.ip(&format!(
+        "link add {left_device} type veth peer name {right_device} netns {}",
+        right.name()
+    ))?;
+    for (end, device, address) in [
+        (left, left_device, left_address),
+        (right, right_device, right_address),
+    ] {
+        end.ip(&format!("addr add {address} dev {device}"))?;
+        end.ip(&format!("link set {device} up"))?;
+        // As a network card it takes what a program at the other end sends, so the nodes have their fast path.
+        run(end.command("ethtool").args(["-K", device, "gro", "on"]))?;
+    }
+    Ok(())
+}

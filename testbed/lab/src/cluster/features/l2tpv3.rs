@@ -1,0 +1,20 @@
+//! L2TPv3 with message digests and cookies.
+
+use crate::caller::v3::Transport;
+use crate::load_generator::Plan;
+
+/// The keys of the first `[[lac]]`, and a second one.
+pub const LAC: &str = "host_name = \"v3-*\"\nversions = [3]\nrequire_digest = true\nsecret = \"for all digests\"\n\n\
+                       [[lac]]\nname = \"others\"\nhost_name = \"*\"\nversions = [2, 3]";
+
+/// Makes the LACs of a plan match the first of these.
+pub fn plan(plan: Plan, transport: Transport) -> Plan {
+    Plan {
+        l2tpv3: Some(transport),
+        host_name: "v3-%".into(),
+        secret: Some("for all digests".into()),
+        cookie: 8,
+        outgoing: false,
+        ..plan
+    }
+}

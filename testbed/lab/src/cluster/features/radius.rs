@@ -1,0 +1,64 @@
+//! The users of the FreeRADIUS server, and the RADIUS and CoA settings of the nodes.
+
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+
+use crate::cluster::bed::CORE;
+use crate::freeradius::SECRET;
+
+/// Subscriber names, `%` being a number, and what they all have in common.
+pub const USER: &str = "r%";
+pub const PASSWORD: &str = "known to RADIUS alone";
+/// The shortest interim interval is a minute.
+const GRANTED: &str = "    Class = 0x676f6c64,\n    Acct-Interim-Interval = 60\n";
+/// Every so many subscribers one has an address of the server's, outside all pools; the first of those addresses.
+const FIXED_EVERY: u32 = 4;
+const FIRST_FIXED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+const FIXED: u32 = 70;
+/// The port of CoA and Disconnect.
+pub const COA_PORT: u16 = 3799;
+/// The number of subscribers in the SQL database.
+pub const LINES: u8 = 24;
+
+/// What the nodes' configurations say of it. The other scenarios' subscribers are local ones.
+pub fn sections() -> String {
+    format!(
+        "[aaa]\nlocal = \"first\"\n\n[[radius]]\naddress = \"{CORE}\"\nsecret = \"{SECRET}\"\ntimeout = \"1s\"\n\n\
+         [coa]\nlisten = [\"0.0.0.0:{COA_PORT}\"]\n\n[[coa_client]]\naddress = \"{CORE}\"\nsecret = \"{SECRET}\"\n\n"
+    )
+}
+
+/// The server's `users` file.
+pub fn users() -> String {
+    let mut text = database_users();
+    for number in 0..FIXED {
+        let (name, address) = (
+            name_of(number * FIXED_EVERY),
+            Ipv4Addr::from(u32::from(FIRST_FIXED) + number),
+        );
+        writeln!(
+            text,
+            "{name} Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {address},\n{GRANTED}"
+        )
+        .expect("writing to a string cannot fail");
+    }
+    text + &format!("DEFAULT Cleartext-Password := \"{PASSWORD}\"\n{GRANTED}")
+}
+
+pub fn name_of(subscriber: u32) -> String {
+    USER.replace('%', &subscriber.to_string())
+}
+
+/// Twice as many addresses as there are subscribers, who take more in all: those that are not given back are missing.
+pub fn leases() -> Vec<Ipv4Addr> {
+    (1..=2 * LINES)
+        .map(|last| Ipv4Addr::new(198, 18, 9, last))
+        .collect()
+}
+
+/// For the server's `users` file.
+fn database_users() -> String {
+    format!(
+        "DEFAULT User-Name =~ \"^q\", Cleartext-Password := \"{PASSWORD}\", Simultaneous-Use := 1, Pool-Name := \"sql\"\n    Class = 0x73716c\n"
+    )
+}

@@ -1,0 +1,113 @@
+//! Lines that the cluster dials itself, to an LNS beside the LACs: what befalls subscribers must not reach them either.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use holdfast_common::api::types::SessionInfo;
+
+use super::error::{Error, Result};
+use crate::namespace::Namespace;
+use crate::node_api;
+use crate::node_config::{NodeUnderTest, Settings};
+
+/// So many that every node has some.
+const LINES: usize = 12;
+/// Where the LNS listens.
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 10, 3, 1);
+/// The far end counts as gone after 40 s, and a line that was lost is dialled again within a minute.
+const UP_LIMIT: Duration = Duration::from_secs(110);
+const POLL: Duration = Duration::from_millis(50);
+
+/// What the nodes of the cluster say of them.
+pub fn sections() -> String {
+    let line = |number: usize| {
+        let keys = if number.is_multiple_of(2) {
+            "call_number = \"0800\"\n"
+        } else {
+            "versions = [2, 3]\n"
+        };
+        format!(
+            "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{keys}\n"
+        )
+    };
+    (1..=LINES).map(line).collect()
+}
+
+/// The far end of all lines.
+#[derive(Debug)]
+pub struct FarEnd {
+    node: NodeUnderTest,
+    /// The sessions when a scenario began, by its own ids, and how often one had been negotiated anew.
+    before: (BTreeSet<(u16, u16)>, u64),
+}
+
+impl FarEnd {
+    /// Starts it where the LACs are. The lines agree to MPPE and to L2TPv3 if its `[[lac]]` has them.
+    pub fn start(program: &Path, lac: &Namespace, lac_keys: &'static str) -> Result<Self> {
+        lac.ip(&format!("addr add {ADDRESS}/32 dev lo"))?;
+        let user = |number: usize| format!("[[user]]\nname = \"line{number}\"\npassword = \"line\"\n\n");
+        let settings = Settings {
+            shards: 1,
+            listen: Some((ADDRESS, 1701).into()),
+            pool: "100.120.0.0/16",
+            lac: lac_keys,
+            sections: (1..=LINES).map(user).collect(),
+            launcher: ["ip", "netns", "exec", lac.name()].map(str::to_owned).to_vec(),
+            ..Settings::default()
+        };
+        let mut node = NodeUnderTest::with(program, &settings)?;
+        node.daemon.start()?;
+        Ok(Self {
+            node,
+            before: Default::default(),
+        })
+    }
+
+    fn ids(&self) -> Result<BTreeSet<(u16, u16)>> {
+        let sessions = node_api::sessions(&self.node.socket())?;
+        let open = sessions.iter().filter(|session| session.state == "open");
+        Ok(open
+            .map(|session: &SessionInfo| (session.tunnel_id, session.session_id))
+            .collect())
+    }
+
+    fn renegotiations(&self) -> Result<u64> {
+        let status = node_api::status(&self.node.socket())?;
+        let row = status
+            .counters
+            .iter()
+            .find(|row| row.name == "ppp_renegotiations_total");
+        row.map(|row| row.value)
+            .ok_or_else(|| Error::Unmet("the far end does not count renegotiations".into()))
+    }
+
+    /// A scenario begins: all lines are up. How many were lost since the one before, for it takes a while until a dead one is noticed.
+    pub fn begin(&mut self) -> Result<u64> {
+        let (lost, _) = self.disturbed()?;
+        let deadline = Instant::now() + UP_LIMIT;
+        loop {
+            let ids = self.ids()?;
+            if ids.len() == LINES {
+                self.before = (ids, self.renegotiations()?);
+                return Ok(lost);
+            }
+            if Instant::now() > deadline {
+                let log = self.node.daemon.tail();
+                return Err(Error::Unmet(format!(
+                    "{} of {LINES} lines are up\n{log}",
+                    ids.len()
+                )));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Lines that are not what they were then: gone or dialled anew, and negotiated anew.
+    pub fn disturbed(&self) -> Result<(u64, u64)> {
+        let (ids, renegotiations) = &self.before;
+        let lost = ids.difference(&self.ids()?).count() as u64;
+        Ok((lost, self.renegotiations()? - renegotiations))
+    }
+}

@@ -1,0 +1,170 @@
+//! Check 1: each session is billed the bytes that were forwarded, and its counters never decrease.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::meter::{Flow, Forwarded, Traffic};
+use super::timeline::{Span, Timeline};
+use crate::freeradius::Record;
+use crate::load_generator::Label;
+
+/// How late a report, or a sample of the lab, may be on a busy machine.
+const SLACK: Duration = Duration::from_secs(2);
+/// The reporting interval of a small cluster.
+const INTERVAL: Duration = Duration::from_secs(5).saturating_add(SLACK);
+/// From the end of a fault until the node is back, which means started, connected and caught up.
+const REJOIN: Duration = Duration::from_secs(10);
+/// The most that PPP adds to the pings of a switched session, averaged over all its frames.
+const SWITCHED_OVERHEAD_BYTES: u64 = 20;
+
+/// The records of one session, in the order of their arrival.
+#[derive(Debug, Default)]
+pub struct Bill<'a>(Vec<&'a Record>);
+
+/// The bills by Acct-Session-Id.
+pub fn of(records: &[Record]) -> BTreeMap<&str, Bill<'_>> {
+    let mut bills = BTreeMap::<_, Bill<'_>>::new();
+    for record in records.iter().filter(|record| record.contains_key("User-Name")) {
+        bills
+            .entry(record["Acct-Session-Id"].as_str())
+            .or_default()
+            .0
+            .push(record);
+    }
+    bills
+}
+
+impl Bill<'_> {
+    pub fn user(&self) -> &str {
+        &self.0[0]["User-Name"]
+    }
+
+    pub fn label(&self) -> Option<Label> {
+        Some(Label {
+            nas_port: self.0[0].get("NAS-Port")?.parse().ok()?,
+            serial: self.0[0].get("Acct-Tunnel-Connection")?.parse().ok()?,
+        })
+    }
+
+    pub fn record(&self, status: &str) -> Option<&Record> {
+        self.0
+            .iter()
+            .copied()
+            .find(|record| record["Acct-Status-Type"] == status)
+    }
+
+    /// What is wrong with the records themselves.
+    pub fn inconsistencies(&self) -> Vec<String> {
+        let mut found = Vec::from_iter(self.record("Start").is_none().then(|| "no Start".to_owned()));
+        for name in ["Input-Octets", "Output-Octets", "Input-Packets", "Output-Packets"] {
+            let counting = self
+                .0
+                .iter()
+                .filter(|record| record["Acct-Status-Type"] != "Start");
+            let values: Vec<u64> = counting.map(|record| counter(record, name)).collect();
+            if !values.is_sorted() {
+                found.push(format!("Acct-{name} decreases: {values:?}"));
+            }
+        }
+        found
+    }
+}
+
+fn counter(record: &Record, name: &str) -> u64 {
+    let number = |name: &str| {
+        record
+            .get(&format!("Acct-{name}"))
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(0u64)
+    };
+    let high = name
+        .strip_suffix("Octets")
+        .map_or(0, |direction| number(&format!("{direction}Gigawords")));
+    high << 32 | number(name)
+}
+
+/// The bytes of one direction of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Balance {
+    direction: &'static str,
+    pub billed: u64,
+    pub forwarded: u64,
+    /// The part of `forwarded` that a failure may have taken.
+    pub excused: u64,
+    offered: u64,
+}
+
+impl Balance {
+    pub fn violation(self) -> Option<String> {
+        let Self {
+            direction,
+            billed,
+            forwarded,
+            excused,
+            offered,
+        } = self;
+        (!(forwarded - excused..=offered).contains(&billed)).then(|| {
+            format!(
+                "{billed} bytes billed {direction}, but the nodes received {offered} and forwarded {forwarded}; failures \
+                 excuse {excused}"
+            )
+        })
+    }
+}
+
+/// Compares a Stop with the traffic of its session.
+pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balance; 2] {
+    let last = |flow: &Flow| flow.forwarded.last().map(|it| it.at);
+    let ended = last(&traffic.up).max(last(&traffic.down)).unwrap_or_default();
+    // A switched session is billed for whole PPP frames, including the control frames that the meter does not see.
+    let overhead = |packets| match stop.contains_key("Tunnel-Server-Endpoint:1") {
+        true => counter(stop, packets) * SWITCHED_OVERHEAD_BYTES,
+        false => 0,
+    };
+    let mut by_node = BTreeMap::new();
+    let mut is_excused = |it: &&Forwarded| {
+        let spans = by_node
+            .entry(it.node)
+            .or_insert_with(|| excused(timeline, it.node, ended));
+        spans.iter().any(|span| span.contains(&it.at))
+    };
+    [
+        ("upstream", "Input-Octets", "Input-Packets", &traffic.up),
+        ("downstream", "Output-Octets", "Output-Packets", &traffic.down),
+    ]
+    .map(|(direction, name, packets, flow)| Balance {
+        direction,
+        billed: counter(stop, name),
+        forwarded: flow.forwarded.iter().map(|it| it.bytes).sum(),
+        excused: flow
+            .forwarded
+            .iter()
+            .filter(&mut is_excused)
+            .map(|it| it.bytes)
+            .sum(),
+        offered: flow.offered + overhead(packets),
+    })
+}
+
+/// The periods whose traffic through `node` may be missing from the bill of a session that ended at `ended`.
+fn excused(timeline: &Timeline, node: u8, ended: Duration) -> Vec<Span> {
+    let with_interval = |span: &Span| span.start.saturating_sub(INTERVAL)..span.end;
+    let (failures, sick) = (
+        timeline.failures(node),
+        timeline.spans(REJOIN, |state| state.sick.contains(&node)),
+    );
+    let is_sick = |at: &Duration| sick.iter().any(|span| with_interval(span).contains(at));
+    // A node that can neither report nor write has its counters only in memory.
+    let is_forgotten = |span: &Span| failures.iter().any(|at| span.contains(at) && is_sick(at));
+    let absences = timeline.spans(REJOIN, |state| state.cannot_report(node));
+    let absences = absences
+        .iter()
+        .map(with_interval)
+        .filter(|span| span.contains(&ended) || is_forgotten(span));
+    // A Stop does not wait for the last report of a node that the cluster takes for dead.
+    let unreported = failures.iter().copied().chain(is_sick(&ended).then_some(ended));
+    unreported
+        .map(|at| with_interval(&(at..at + SLACK)))
+        .chain(absences)
+        .collect()
+}

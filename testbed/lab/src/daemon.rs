@@ -1,0 +1,326 @@
+//! Starts, kills and restarts a node process on data of its own, and measures it from outside.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use holdfast_host::process::{Process, poll};
+use nix::sys::signal::Signal;
+
+use crate::cleanup;
+
+/// How long a node may take until it listens.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a node may take to end on SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Lines of the log that an error shows.
+const TAIL_LINES: usize = 20;
+
+/// Why a node could not be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Process(#[from] holdfast_host::Error),
+    #[error("the node ended with {status}; its log {log} ends:\n{tail}")]
+    Ended {
+        status: ExitStatus,
+        log: PathBuf,
+        tail: String,
+    },
+    #[error("the node does not listen on {address} after {} s; its log {log} ends:\n{tail}", START_TIMEOUT.as_secs())]
+    NotListening {
+        address: SocketAddr,
+        log: PathBuf,
+        tail: String,
+    },
+    #[error("the node ignores SIGTERM for {} s", STOP_TIMEOUT.as_secs())]
+    NotStopping,
+    #[error("the node does not run")]
+    NotRunning,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+}
+
+/// What a node occupies, octets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct Memory {
+    pub rss: u64,
+    /// Shared pages counted by their share.
+    pub pss: u64,
+}
+
+impl Memory {
+    /// What a process occupies now.
+    pub fn of(pid: u32) -> io::Result<Self> {
+        let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+        let field = |name: &str| {
+            let line = rollup.lines().find_map(|line| line.strip_prefix(name));
+            let kilobytes = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+            kilobytes
+                .map(|kilobytes| kilobytes * 1024)
+                .ok_or_else(|| io::Error::other(format!("no {name}")))
+        };
+        Ok(Self {
+            rss: field("Rss:")?,
+            pss: field("Pss:")?,
+        })
+    }
+}
+
+/// One node: how to start it, and the process while it runs. Dropped, it is killed.
+#[derive(Debug)]
+pub struct Daemon {
+    program: PathBuf,
+    arguments: Vec<String>,
+    environment: Vec<(String, String)>,
+    address: SocketAddr,
+    log: PathBuf,
+    process: Option<Process>,
+}
+
+impl Daemon {
+    /// A node that `program` becomes with `arguments`; it listens on `address`, and what it prints goes to `log`.
+    pub fn new(program: &Path, arguments: Vec<String>, address: SocketAddr, log: PathBuf) -> Self {
+        Self {
+            program: program.to_owned(),
+            arguments,
+            environment: Vec::new(),
+            address,
+            log,
+            process: None,
+        }
+    }
+
+    /// From the next start on the process has this in its environment.
+    pub fn set_environment(&mut self, name: &str, value: &str) {
+        self.environment.push((name.into(), value.into()));
+    }
+
+    /// From the next start on the process gets these arguments.
+    pub fn set_arguments(&mut self, arguments: Vec<String>) {
+        self.arguments = arguments;
+    }
+
+    /// Starts the process without waiting for anything.
+    pub fn spawn(&mut self) -> Result<(), Error> {
+        let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
+        let mut command = Command::new(&self.program);
+        command
+            .args(&self.arguments)
+            .envs(self.environment.iter().map(|(name, value)| (name, value)))
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            // An interrupt typed at the terminal is for us: we end the node ourselves.
+            .process_group(0);
+        let process = Process::spawn(&mut command)?;
+        cleanup::register_process(process.child.id());
+        self.release();
+        self.process = Some(process);
+        Ok(())
+    }
+
+    /// Starts the process and waits until it listens.
+    pub fn start(&mut self) -> Result<(), Error> {
+        self.spawn()?;
+        self.wait_listening()
+    }
+
+    /// Waits until the node's port is bound.
+    pub fn wait_listening(&mut self) -> Result<(), Error> {
+        let result = poll(START_TIMEOUT, || match is_bound(self.address, self.pid()) {
+            true => Some(Ok(())),
+            false => self
+                .wait_end(Duration::ZERO)
+                .map(|status| Err(self.ended(status))),
+        });
+        result.ok_or_else(|| Error::NotListening {
+            address: self.address,
+            log: self.log.clone(),
+            tail: self.tail(),
+        })?
+    }
+
+    /// `kill -9`, and waits until the process is gone. An error if it had ended of its own accord before.
+    pub fn kill(&mut self) -> Result<(), Error> {
+        if let Some(status) = self.wait_end(Duration::ZERO)
+            && status.signal() != Some(Signal::SIGKILL as i32)
+        {
+            return Err(self.ended(status));
+        }
+        self.release().map(|mut process| process.kill()).transpose()?;
+        Ok(())
+    }
+
+    /// SIGTERM, and waits until the process has ended.
+    pub fn terminate(&mut self) -> Result<ExitStatus, Error> {
+        self.running()?.signal(Signal::SIGTERM)?;
+        self.wait_end(STOP_TIMEOUT).ok_or(Error::NotStopping)
+    }
+
+    /// SIGSTOP, and waits until none of the process's threads runs any more.
+    pub fn freeze(&self) -> Result<(), Error> {
+        Ok(self.running()?.freeze(STOP_TIMEOUT)?)
+    }
+
+    /// SIGCONT: the process goes on after [`Self::freeze`].
+    pub fn thaw(&self) -> Result<(), Error> {
+        Ok(self.running()?.signal(Signal::SIGCONT)?)
+    }
+
+    /// Waits for a process that someone else has killed.
+    pub fn wait_gone(&mut self, within: Duration) -> bool {
+        self.process.is_none() || self.wait_end(within).is_some()
+    }
+
+    /// Waits for the process to end; `None` if it does not end in time, or was not running.
+    pub fn wait_end(&mut self, within: Duration) -> Option<ExitStatus> {
+        let status = self.process.as_mut()?.wait(within).ok()?;
+        self.release();
+        Some(status)
+    }
+
+    /// Lets the process outlive this program.
+    pub fn leave_running(mut self) -> Option<u32> {
+        let pid = self.pid();
+        std::mem::forget(self.release());
+        pid
+    }
+
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(|process| process.child.id())
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Everything that the node has printed so far.
+    pub fn printed(&self) -> io::Result<String> {
+        fs::read_to_string(&self.log)
+    }
+
+    /// What the process occupies now.
+    pub fn memory(&self) -> io::Result<Memory> {
+        let pid = self
+            .pid()
+            .ok_or_else(|| io::Error::other("the node does not run"))?;
+        Memory::of(pid)
+    }
+
+    fn running(&self) -> Result<&Process, Error> {
+        self.process.as_ref().ok_or(Error::NotRunning)
+    }
+
+    /// Takes the process out of this daemon, and off the list of processes that an interrupt kills.
+    fn release(&mut self) -> Option<Process> {
+        self.process
+            .take()
+            .inspect(|process| cleanup::forget_process(process.child.id()))
+    }
+
+    fn ended(&self, status: ExitStatus) -> Error {
+        Error::Ended {
+            status,
+            log: self.log.clone(),
+            tail: self.tail(),
+        }
+    }
+
+    /// The last lines of what the node has printed.
+    pub fn tail(&self) -> String {
+        let printed = self.printed().unwrap_or_default();
+        let lines: Vec<&str> = printed.lines().collect();
+        lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ = self.kill();
+    }
+}
+
+/// Whether some process has bound the UDP port of `address`, there or on all addresses, in the network namespace of the
+/// process `pid`; absent: in ours. While other sockets come and go the kernel's list can lack one that is there: ask again.
+fn is_bound(address: SocketAddr, pid: Option<u32>) -> bool {
+    let table = if address.is_ipv4() { "udp" } else { "udp6" };
+    let process = pid.map_or("self".into(), |pid| pid.to_string());
+    // Where the process is gone there is no list, which the caller finds out.
+    fs::read_to_string(format!("/proc/{process}/net/{table}"))
+        .is_ok_and(|sockets| lists_port(&sockets, address.port()))
+}
+
+/// Whether the text of a `/proc/*/net/udp` names the local port.
+fn lists_port(sockets: &str, port: u16) -> bool {
+    let port = format!(":{port:04X}");
+    sockets.lines().skip(1).any(|line| {
+        line.split_whitespace()
+            .nth(1)
+            .is_some_and(|local| local.ends_with(&port))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use holdfast_host::port::unused_port;
+
+    use super::*;
+
+    #[test]
+    fn a_bound_port_is_seen() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let seen = poll(START_TIMEOUT, || is_bound(address, None).then_some(()));
+        assert!(seen.is_some(), "{address} is not seen");
+    }
+
+    #[test]
+    fn only_the_local_port_counts() {
+        let sockets = "  sl  local_address rem_address   st\n\
+            \x20 12: 0100007F:06A5 0100007F:9999 07 00000000:00000000\n";
+        assert!(lists_port(sockets, 1701));
+        assert!(!lists_port(sockets, 0x9999));
+        assert!(!lists_port("", 1701));
+    }
+
+    #[test]
+    fn a_program_that_ends_at_once_is_reported_with_its_words() {
+        let folder = tempfile::tempdir().unwrap();
+        let arguments = vec!["-c".into(), "echo no such pool >&2; exit 3".into()];
+        let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
+        let mut daemon = Daemon::new(
+            Path::new("/bin/sh"),
+            arguments,
+            address,
+            folder.path().join("log"),
+        );
+        let error = daemon.start().unwrap_err().to_string();
+        assert!(error.contains("no such pool") && error.contains('3'), "{error}");
+    }
+
+    #[test]
+    fn a_killed_process_is_gone_and_starts_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
+        let arguments = vec!["60".into()];
+        let mut daemon = Daemon::new(
+            Path::new("/bin/sleep"),
+            arguments,
+            address,
+            folder.path().join("log"),
+        );
+        for _ in 0..2 {
+            daemon.spawn().unwrap();
+            assert!(daemon.memory().unwrap().pss > 0);
+            daemon.kill().unwrap();
+            assert_eq!(daemon.pid(), None);
+        }
+    }
+}

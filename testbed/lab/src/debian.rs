@@ -1,0 +1,115 @@
+//! A fresh Debian 12 with systemd, for what is installed and run as a service.
+//!
+//! Its disk is made once and kept in the cache; each guest writes into a file of its own, which a reboot keeps.
+
+use std::fs::{self, File, Permissions};
+use std::io::Write;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use holdfast_host::apt::{cache_folder, install_missing};
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+
+use super::image::{Image, SERVE, System, hash_of};
+
+/// What apt or systemd may take: on a busy machine a guest is ten times as slow as on a quiet one.
+pub const PATIENCE: Duration = Duration::from_secs(300);
+
+/// Besides what every Debian has: what a server has as a rule, and the lab needs.
+const PACKAGES: &str = "systemd-sysv,adduser,bird2,iproute2,iputils-ping,kmod,procps,udev";
+const UNIT: &str = include_str!("../../realclient/serve.service");
+const SIZE: u64 = 2 << 30;
+/// The user-mode kernel does not keep the registers of AVX-512 (see `realclient/xstate.c`): no program may use them.
+const NO_AVX512: &str = "GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512VL,-AVX512BW,-AVX512CD,-AVX512DQ";
+/// Units that take time at each start and do nothing for a test.
+const LEFT_OUT: &[&str] = &[
+    "apt-daily.timer",
+    "apt-daily-upgrade.timer",
+    "bird.service",
+    "dpkg-db-backup.timer",
+    "e2scrub_all.timer",
+    "e2scrub_reap.service",
+    "fstrim.timer",
+    "getty@tty1.service",
+    "systemd-networkd.service",
+    "systemd-udev-trigger.service",
+];
+
+/// The disk of a fresh system.
+#[derive(Debug, Clone)]
+pub struct Debian {
+    disk: PathBuf,
+}
+
+impl Debian {
+    /// Returns the disk, making it first if the cache lacks it (a minute, and a 60 MB download).
+    pub fn prepare(image: &Image) -> Result<Self> {
+        let cache = cache_folder();
+        let hash = hash_of([include_str!("debian.rs"), SERVE, UNIT].into_iter());
+        let disk = cache.join(format!("debian-12-{hash}.ext4"));
+        let lock_path = cache.join("lock");
+        let lock = File::create(&lock_path).map_err(|source| Error::io(&lock_path, source))?;
+        lock.lock().map_err(|source| Error::io(&lock_path, source))?;
+        if !disk.is_file() {
+            println!("making the disk of a fresh Debian 12 in {}", cache.display());
+            let work = tempfile::tempdir_in(&cache).map_err(|source| Error::io(&cache, source))?;
+            let unfinished = work.path().join("disk");
+            make(&work.path().join("root"), &unfinished, image)?;
+            fs::rename(&unfinished, &disk).map_err(|source| Error::io(&disk, source))?;
+        }
+        Ok(Self { disk })
+    }
+
+    /// A system that keeps in `changes` what it writes.
+    pub fn system(&self, changes: &Path) -> System {
+        System {
+            memory: "256M",
+            patience: PATIENCE,
+            arguments: vec![
+                format!("ubd0={},{}", changes.display(), self.disk.display()),
+                "root=/dev/ubda".into(),
+                "rw".into(),
+                NO_AVX512.into(),
+                format!("systemd.setenv={NO_AVX512}"),
+                "systemd.show_status=0".into(),
+            ],
+        }
+    }
+}
+
+fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
+    install_missing(&[("mmdebstrap", "mmdebstrap"), ("mkfs.ext4", "e2fsprogs")])?;
+    run(Command::new("mmdebstrap")
+        .args(["--variant=minbase", &format!("--include={PACKAGES}"), "bookworm"])
+        .arg(root))?;
+    run(Command::new("cp")
+        .arg("-a")
+        .arg(image.modules())
+        .arg(root.join("usr/lib/")))?;
+    let units = root.join("etc/systemd/system");
+    for unit in LEFT_OUT {
+        let masked = units.join(unit);
+        symlink("/dev/null", &masked).map_err(|source| Error::io(&masked, source))?;
+    }
+    let wanted = units.join("multi-user.target.wants");
+    write(&root.join("usr/lib/lab/serve"), SERVE)?;
+    write(&units.join("serve.service"), UNIT)?;
+    write(&root.join("etc/hostname"), "lns\n")?;
+    fs::create_dir_all(&wanted)
+        .and_then(|()| symlink("../serve.service", wanted.join("serve.service")))
+        .map_err(|source| Error::io(&wanted, source))?;
+    let file = File::create(disk).and_then(|file| file.set_len(SIZE));
+    file.map_err(|source| Error::io(disk, source))?;
+    run(Command::new("mkfs.ext4").arg("-q").arg("-d").args([root, disk])).map(drop)
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    let folder = path.parent().expect("a file lies in a folder");
+    let written = fs::create_dir_all(folder)
+        .and_then(|()| File::create(path)?.write_all(text.as_bytes()))
+        .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));
+    written.map_err(|source| Error::io(path, source))
+}

@@ -1,0 +1,73 @@
+//! A real DHCPv6 client in a guest, and what addresses the guest has.
+
+use std::net::Ipv6Addr;
+use std::time::Duration;
+
+use holdfast_host::{Error, Result};
+
+use super::guest::Guest;
+
+/// A delegated prefix is put on eth0, in a /64 of it.
+const DHCP6C: &str = "interface ppp0 { send ia-pd 0; request domain-name-servers; script \"/share/dhcp6c.sh\"; };\n\
+                      id-assoc pd 0 { prefix-interface eth0 { sla-id 1; sla-len 8; }; };\n";
+
+/// What the client calls with what it was told; a line for the host, see `realclient/init`.
+const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/dev/ttyS0\n";
+
+/// How long the client may take until its script has run.
+const TOLD_LIMIT: Duration = Duration::from_secs(20);
+
+/// The global address that an interface of the guest has by now, or soon.
+pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
+    let text = guest.check(&format!(
+        "for i in $(seq 150); do\n\
+         found=$(ip -6 addr show dev {interface} scope global | grep -v tentative | sed -n 's/.*inet6 \\([^/]*\\).*/\\1/p')\n\
+         [ \"$found\" ] && {{ echo $found; exit 0; }}; sleep 0.1; done\n\
+         ip -6 addr >&2; ip -6 route >&2; cat /share/dhcp6c.log >&2; exit 1"
+    ))?;
+    let first = text.split_whitespace().next().unwrap_or_default();
+    first
+        .parse()
+        .map_err(|_| Error::unmet(format!("{text:?} is no IPv6 address")))
+}
+
+/// Starts the client, which puts an address of a delegated prefix on eth0.
+pub fn start_dhcp6c(guest: &Guest) -> Result<()> {
+    guest.write("dhcp6c.conf", DHCP6C)?;
+    guest.write("dhcp6c.sh", SCRIPT)?;
+    guest
+        .check(
+            "chmod 755 /share/dhcp6c.sh; mkdir -p /var/lib/dhcpv6\n\
+             dhcp6c -f -D -c /share/dhcp6c.conf -p /run/dhcp6c.pid ppp0 >>/share/dhcp6c.log 2>&1 &",
+        )
+        .map(drop)
+}
+
+/// The name servers that the client was told of, once it says so: it does last, when its addresses stand on their interfaces.
+pub fn name_servers(guest: &Guest) -> Result<Vec<Ipv6Addr>> {
+    guest
+        .wait_for("the script of the DHCPv6 client", TOLD_LIMIT, 0, told)
+        .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("dhcp6c.log"))))
+}
+
+/// Reads a line of the client's script.
+fn told(line: &str) -> Option<Vec<Ipv6Addr>> {
+    let servers = line.strip_prefix("dhcp6 told")?;
+    servers
+        .split_whitespace()
+        .map(|server| server.parse().ok())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_client_was_told_is_read() {
+        let server = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x53);
+        assert_eq!(told("dhcp6 told 2001:db8::53 "), Some(vec![server]));
+        assert_eq!(told("dhcp6 told "), Some(Vec::new()));
+        assert_eq!(told("ppp6 up ppp0 fe80::2 fe80::1 client"), None);
+    }
+}

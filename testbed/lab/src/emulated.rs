@@ -1,0 +1,275 @@
+//! Debian 12's own kernel in an emulated machine, for what depends on the kernel.
+//!
+//! It runs one program as root and powers off when that has ended. It has no disk and no connection to the host's network: it sees only an
+//! initramfs with Debian's `sh` and `ip`, and optionally igb NICs that are cabled to each other. Only the emulator is installed on the host.
+
+use std::fs::{self, Permissions};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use holdfast_host::apt::{cache_folder, install_missing};
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+
+use super::apt;
+use super::error::expect_that;
+
+/// Each depends on the newest kernel. The one for clouds is the same with fewer drivers, and lacks igb.
+const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
+const FULL_KERNEL: &str = "linux-image-amd64";
+/// QEMU 10, because Debian 12's QEMU 7.2 has no igb. It uses the libraries that the older version installs.
+const BACKPORTS: &[&str] = &[
+    "qemu-system-x86",
+    "qemu-system-common",
+    "qemu-system-data",
+    "seabios",
+];
+/// For SR-IOV, an igb in slot N also reserves the slots N + 16 and N + 17 of its bus, which has 32.
+const NICS_PER_BUS: u8 = 6;
+/// Loaded before [`MODULES`]. The cloud kernel has the first one built in.
+const IGB_MODULES: &[&str] = &[
+    "crypto/crc32c_generic",
+    "drivers/net/tun",
+    "drivers/dca/dca",
+    "drivers/i2c/algos/i2c-algo-bit",
+    "drivers/net/ethernet/intel/igb/igb",
+];
+const VERSION: &str = "6.1.";
+/// What the program may call, and the libraries that all need.
+const PACKAGES: &[&str] = &[
+    "busybox-static",
+    "dash",
+    "iproute2",
+    "ethtool",
+    "libbpf1",
+    "libbsd0",
+    "libc6",
+    "libcap2",
+    "libelf1",
+    "libgcc-s1",
+    "libmd0",
+    "libmnl0",
+    "libxtables12",
+    "zlib1g",
+];
+/// Kernel modules, each after those that it needs: veth, bonds, VLANs, bridges, a shaping qdisc and the firewall.
+const MODULES: &[&str] = &[
+    "drivers/net/veth",
+    "net/tls/tls",
+    "drivers/net/bonding/bonding",
+    "net/llc/llc",
+    "net/802/stp",
+    "net/802/garp",
+    "net/802/mrp",
+    "net/8021q/8021q",
+    "net/bridge/bridge",
+    "net/sched/sch_tbf",
+    "lib/libcrc32c",
+    "net/netfilter/nfnetlink",
+    "net/netfilter/nf_tables",
+    "net/ipv4/netfilter/nf_defrag_ipv4",
+    "net/ipv6/netfilter/nf_defrag_ipv6",
+    "net/netfilter/nf_conntrack",
+    "net/netfilter/nft_ct",
+    "net/netfilter/nft_fib",
+    "net/ipv4/netfilter/nft_fib_ipv4",
+    "net/ipv6/netfilter/nft_fib_ipv6",
+    "net/netfilter/nft_fib_inet",
+    // As systemd loads them.
+    "net/netfilter/x_tables",
+    "net/ipv4/netfilter/ip_tables",
+];
+/// Closing a serial line waits until all is sent, which going off does not. So the program has one of its own.
+const INIT: &str = r#"#!/bin/sh
+export PATH=/sbin:/bin
+busybox mkdir -p /proc /sys /tmp /run /var/run
+busybox ln -s busybox /bin/cat
+busybox mount -t proc proc /proc
+busybox mount -t sysfs sysfs /sys
+busybox mount -t devtmpfs dev /dev
+for module in /modules/*; do busybox insmod $module; done
+/program "$@" >/dev/ttyS1 2>&1
+busybox poweroff -f
+"#;
+/// With `panic=-1` and an emulator that does not start again, a kernel that panics ends too. Where the emulator has to wait for a processor, the
+/// kernel would find the timer broken.
+const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check";
+
+/// The name changes with [`PACKAGES`], so that a cached tree never lacks a package.
+fn root_name() -> String {
+    let mut hasher = DefaultHasher::new();
+    PACKAGES.hash(&mut hasher);
+    format!("emulated-root-{:x}", hasher.finish())
+}
+
+/// A kernel and what a program needs beside it, unpacked.
+#[derive(Debug)]
+pub struct Machine {
+    kernel: PathBuf,
+    modules: PathBuf,
+    root: PathBuf,
+    igb: Option<Igb>,
+    /// Further programs, by their names in `/bin`.
+    programs: Vec<(&'static str, PathBuf)>,
+    /// Loaded after [`MODULES`].
+    more_modules: &'static [&'static str],
+}
+
+/// Emulated igb NICs.
+#[derive(Debug)]
+struct Igb {
+    /// The unpacked [`BACKPORTS`].
+    qemu: PathBuf,
+    cables: u8,
+}
+
+impl Igb {
+    /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's load, so timeouts of
+    /// milliseconds work.
+    fn emulator(&self) -> Command {
+        let mut command = Command::new(self.qemu.join("usr/bin/qemu-system-x86_64"));
+        command.env("QEMU_MODULE_DIR", self.qemu.join("usr/lib/x86_64-linux-gnu/qemu"));
+        for firmware in ["usr/share/qemu", "usr/share/seabios"] {
+            command.arg("-L").arg(self.qemu.join(firmware));
+        }
+        command.args(["-machine", "q35", "-cpu", "qemu64,+rdrand", "-m", "4G"]);
+        command.args(["-icount", "shift=0,sleep=off"]);
+        for nic in 0..2 * self.cables {
+            let (bus, place) = (nic / NICS_PER_BUS, nic % NICS_PER_BUS);
+            if place == 0 {
+                command.args([
+                    "-device",
+                    &format!("pci-bridge,id=b{bus},chassis_nr={},shpc=off", bus + 1),
+                ]);
+            }
+            command.args(["-netdev", &format!("hubport,id=n{nic},hubid={}", nic / 2)]);
+            command.args([
+                "-device",
+                &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * place + 1),
+            ]);
+        }
+        command
+    }
+}
+
+impl Machine {
+    /// Fetches what the cache lacks (35 MB).
+    pub fn prepare() -> Result<Self> {
+        Self::with_kernel(CLOUD_KERNEL)
+    }
+
+    /// A machine in which a cable joins `eth0` and `eth1`, another `eth2` and `eth3`, and so on. Fetches what the cache lacks (100 MB).
+    pub fn with_igb(cables: u8) -> Result<Self> {
+        let machine = Self::with_kernel(FULL_KERNEL)?;
+        let qemu = apt::unpacked_backports("qemu-backports", BACKPORTS)?;
+        let igb = Some(Igb { qemu, cables });
+        Ok(Self { igb, ..machine })
+    }
+
+    /// Adds a program as `/bin/NAME`.
+    pub fn with_program(mut self, name: &'static str, program: &Path) -> Self {
+        self.programs.push((name, program.to_owned()));
+        self
+    }
+
+    /// Adds kernel modules, each after those that it needs.
+    pub fn with_modules(self, more_modules: &'static [&'static str]) -> Self {
+        Self { more_modules, ..self }
+    }
+
+    /// As [`Self::command`], for a shell script.
+    pub fn script(&self, text: &str, folder: &Path) -> Result<Command> {
+        let own = folder.join("own");
+        let written = fs::create_dir_all(&own).and_then(|()| fs::write(own.join("script"), text));
+        written.map_err(|source| Error::io(&own, source))?;
+        self.command(&self.root.join("bin/dash"), &["/script"], folder)
+    }
+
+    fn with_kernel(kernel: &str) -> Result<Self> {
+        install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
+        let newest = apt::download(&cache_folder().join("packages"), &[kernel])?;
+        let depends = run(Command::new("dpkg-deb")
+            .arg("--field")
+            .args(newest)
+            .arg("Depends"))?;
+        // Such as `linux-image-6.1.0-59-cloud-amd64 (= 6.1.195-1)`.
+        let package = depends.split_whitespace().next().unwrap_or_default();
+        let version = package.strip_prefix("linux-image-").unwrap_or_default();
+        expect_that(version.starts_with(VERSION), || {
+            format!("{kernel} is not Debian 12's: it depends on {depends}")
+        })?;
+        let tree = apt::unpacked(package, &[package])?;
+        Ok(Self {
+            kernel: tree.join("boot").join(format!("vmlinuz-{version}")),
+            modules: tree.join("lib/modules").join(version).join("kernel"),
+            root: apt::unpacked(&root_name(), PACKAGES)?,
+            igb: None,
+            programs: Vec::new(),
+            more_modules: &[],
+        })
+    }
+
+    /// What runs `program` there, with its output as its own; `folder` has to be empty and to stay until it has ended.
+    pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
+        let initramfs = self.pack(program, folder)?;
+        let mut plain = Command::new("qemu-system-x86_64");
+        // The kernel frees the maps of a finished test only some time later.
+        plain.args(["-smp", "2", "-m", "4G"]);
+        let mut command = self.igb.as_ref().map_or(plain, Igb::emulator);
+        command
+            .args(["-accel", "tcg"])
+            .args(["-nodefaults", "-no-user-config", "-no-reboot"])
+            .args(["-display", "none", "-chardev", "stdio,id=out,mux=on"])
+            .args(["-serial", "chardev:out", "-serial", "chardev:out"])
+            .arg("-kernel")
+            .arg(&self.kernel)
+            .arg("-initrd")
+            .arg(initramfs)
+            .arg("-append")
+            .arg(format!("{KERNEL_ARGUMENTS} -- {}", arguments.join(" ")));
+        Ok(command)
+    }
+
+    /// Makes the initramfs: the kernel unpacks archives that stand one behind the other.
+    fn pack(&self, program: &Path, folder: &Path) -> Result<PathBuf> {
+        let own = folder.join("own");
+        let init = own.join("init");
+        let modules = own.join("modules");
+        let take = |(at, module): (usize, &&str)| {
+            let from = self.modules.join(module).with_extension("ko");
+            fs::copy(from, modules.join(format!("{at:02}"))).map(drop)
+        };
+        let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
+        let written = fs::create_dir_all(&modules)
+            .and_then(|()| fs::create_dir(own.join("bin")))
+            .and_then(|()| {
+                of_igb
+                    .chain(MODULES)
+                    .chain(self.more_modules)
+                    .enumerate()
+                    .try_for_each(take)
+            })
+            .and_then(|()| fs::write(&init, INIT))
+            .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
+        written.map_err(|source| Error::io(&own, source))?;
+        let others = self
+            .programs
+            .iter()
+            .map(|(name, from)| (own.join("bin").join(name), &**from));
+        for (to, from) in others.chain([(own.join("program"), program)]) {
+            run(Command::new("strip")
+                .args(["--strip-debug", "-o"])
+                .args([&to, from]))?;
+        }
+        let initramfs = folder.join("initramfs");
+        for tree in [&self.root, &own] {
+            run(Command::new("sh")
+                .args(["-c", r#"find . | "$0" cpio -o -H newc >>"$1""#])
+                .args([&self.root.join("bin/busybox"), &initramfs])
+                .current_dir(tree))?;
+        }
+        Ok(initramfs)
+    }
+}

@@ -1,0 +1,135 @@
+//! Debian's FRR as a router in a namespace: fetched and unpacked into the cache, not installed.
+//!
+//! It insists on a group of its own for who may talk to it. So each process gets a file of groups that nobody else sees.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+
+use super::apt;
+use super::namespace::Namespace;
+use super::process::{POLL, ProcessGroup};
+
+/// The daemons, and what of their libraries a machine may lack.
+const PACKAGES: &[&str] = &[
+    "frr",
+    "libc-ares2",
+    "libcap2",
+    "libjson-c5",
+    "libpcre2-8-0",
+    "libyang2",
+];
+const GROUPS: &str = "root:x:0:\nfrrvty:x:1:root\n";
+/// Version 8.4 loses routes when links go and come unless the kernel's next hops are left alone.
+const ZEBRA: &str = "no zebra nexthop kernel enable\n";
+const START_LIMIT: Duration = Duration::from_secs(10);
+
+/// What the daemons are told, each its own part.
+#[derive(Clone, Debug, Default)]
+pub struct Configuration {
+    pub bfd: String,
+    pub bgp: String,
+}
+
+/// Its daemons; killed when dropped, the one that has the routes last.
+#[derive(Debug)]
+pub struct Frr {
+    bgpd: ProcessGroup,
+    _bfdd: ProcessGroup,
+    _zebra: ProcessGroup,
+    folder: PathBuf,
+}
+
+impl Frr {
+    /// Starts it with its files in `folder`, which is made.
+    pub fn start(namespace: &Namespace, folder: &Path, configuration: &Configuration) -> Result<Self> {
+        let tree = apt::unpacked("frr", PACKAGES)?;
+        let io = |source| Error::io(folder, source);
+        fs::create_dir_all(folder).map_err(io)?;
+        fs::write(folder.join("group"), GROUPS).map_err(io)?;
+        // A dead one has left it.
+        let _ = fs::remove_file(socket(folder));
+        let start = |daemon, text| spawn(namespace, &tree, folder, daemon, text);
+        let mut zebra = start("zebra", ZEBRA)?;
+        wait_socket(folder, &mut zebra)?;
+        Ok(Self {
+            _bfdd: start("bfdd", &configuration.bfd)?,
+            bgpd: start("bgpd", &configuration.bgp)?,
+            _zebra: zebra,
+            folder: folder.to_owned(),
+        })
+    }
+
+    /// What BGP has printed, and whether it runs.
+    pub fn log(&mut self) -> String {
+        let printed = fs::read_to_string(self.folder.join("bgpd.log")).unwrap_or_default();
+        match self.bgpd.status() {
+            Some(status) => format!("{printed}\nbgpd has ended: {status}"),
+            None => printed,
+        }
+    }
+}
+
+/// Where the daemons meet.
+fn socket(folder: &Path) -> PathBuf {
+    folder.join("zebra.socket")
+}
+
+fn spawn(
+    namespace: &Namespace,
+    tree: &Path,
+    folder: &Path,
+    daemon: &str,
+    text: &str,
+) -> Result<ProcessGroup> {
+    let io = |source| Error::io(folder, source);
+    let configuration = folder.join(format!("{daemon}.conf"));
+    fs::write(&configuration, text).map_err(io)?;
+    let log = File::create(folder.join(format!("{daemon}.log"))).map_err(io)?;
+    let libraries = [
+        "usr/lib/x86_64-linux-gnu/frr",
+        "usr/lib/x86_64-linux-gnu",
+        "lib/x86_64-linux-gnu",
+    ]
+    .map(|libraries| tree.join(libraries).display().to_string())
+    .join(":");
+    // `ip netns exec` has given the process mounts of its own.
+    let mut command = namespace.command("sh");
+    command
+        .args(["-c", r#"mount --bind "$0" /etc/group && exec "$@""#])
+        .arg(folder.join("group"))
+        .arg("env")
+        .arg(format!("LD_LIBRARY_PATH={libraries}"))
+        .arg(tree.join("usr/lib/frr").join(daemon))
+        .args(["-u", "root", "-g", "root", "--log", "stdout", "-P", "0", "-f"])
+        .arg(&configuration)
+        .arg("-i")
+        .arg(folder.join(format!("{daemon}.pid")))
+        .arg("-z")
+        .arg(socket(folder))
+        .arg("--vty_socket")
+        .arg(folder);
+    if daemon == "bfdd" {
+        command.arg("--bfdctl").arg(folder.join("bfdd.socket"));
+    }
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().map_err(io)?)
+        .stderr(log);
+    ProcessGroup::spawn(&mut command)
+}
+
+fn wait_socket(folder: &Path, zebra: &mut ProcessGroup) -> Result<()> {
+    let deadline = Instant::now() + START_LIMIT;
+    while !socket(folder).exists() {
+        if zebra.status().is_some() || Instant::now() > deadline {
+            let log = fs::read_to_string(folder.join("zebra.log")).unwrap_or_default();
+            return Err(Error::unmet(format!("FRR does not start:\n{log}")));
+        }
+        std::thread::sleep(POLL);
+    }
+    Ok(())
+}

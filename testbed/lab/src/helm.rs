@@ -1,0 +1,86 @@
+//! Helm 3 and 4 and kubectl. Debian has none that is recent; conda-forge builds them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use holdfast_host::apt::{cache_folder, install_missing};
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+
+/// What is installed together, under which name, and the programs that are taken from there under which names.
+const SETS: [(&str, &[&str], Programs); 2] = [
+    (
+        "current",
+        &["kubernetes-helm ==4.2.0", "kubernetes-client ==1.34.3"],
+        &[("helm", "helm"), ("kubectl", "kubectl")],
+    ),
+    ("earlier", &["kubernetes-helm ==3.19.0"], &[("helm", "helm3")]),
+];
+
+/// A program's own name, and the one by which it is known here.
+type Programs = &'static [(&'static str, &'static str)];
+
+/// What installs packages of conda-forge, as a Python module of its makers: users need not have one of its programs.
+const INSTALLER: &str = "py-rattler==0.28.0";
+
+const INSTALL: &str = "
+import asyncio, os, sys
+from rattler import VirtualPackage, install, solve
+
+async def main(folder, *packages):
+    records = await solve(['conda-forge'], list(packages), virtual_packages=VirtualPackage.detect())
+    await install(records, target_prefix=folder)
+    # The installer's threads may still call into Python, which aborts the process if the interpreter is shutting down.
+    os._exit(0)
+
+asyncio.run(main(*sys.argv[1:]))
+";
+
+/// Of the manifests' schemas, for `kubernetes-validate`.
+const VALIDATOR: &str = "kubernetes-validate==1.37.0";
+
+/// The folder with `helm`, `helm3`, `kubectl` and `kubernetes-validate`; fetched if the cache lacks it.
+pub fn programs() -> Result<PathBuf> {
+    let folder = cache_folder().join("helm-4.2.0-3.19.0");
+    if folder.is_dir() {
+        return Ok(folder);
+    }
+    install_missing(&[("python3", "python3"), ("pip3", "python3-pip")])?;
+    let work = cache_folder().join(format!("helm-unfinished-{}", std::process::id()));
+    let installer = work.join("installer");
+    pip(&installer, INSTALLER)?;
+    for (name, packages, programs) in SETS {
+        let set = work.join(name);
+        run(Command::new("python3")
+            .args(["-c", INSTALL])
+            .arg(&set)
+            .args(packages)
+            .env("PYTHONPATH", &installer))?;
+        for (from, name) in programs {
+            let to = work.join(name);
+            fs::rename(set.join("bin").join(from), &to).map_err(|source| Error::io(&to, source))?;
+        }
+        fs::remove_dir_all(&set).map_err(|source| Error::io(&set, source))?;
+    }
+    fs::remove_dir_all(&installer).map_err(|source| Error::io(&installer, source))?;
+    pip(&work.join("python"), VALIDATOR)?;
+    fs::rename(&work, &folder).map_err(|source| Error::io(&folder, source))?;
+    Ok(folder)
+}
+
+fn pip(folder: &Path, package: &str) -> Result<()> {
+    let mut command = Command::new("python3");
+    command
+        .args([
+            "-m",
+            "pip",
+            "--disable-pip-version-check",
+            "install",
+            "--quiet",
+            "--target",
+        ])
+        .arg(folder)
+        .arg(package);
+    run(&mut command).map(drop)
+}

@@ -1,0 +1,66 @@
+//! The simulator as a program: told what to do line by line, or left to dial, wait and report.
+
+use std::error::Error;
+use std::io;
+use std::os::fd::AsFd;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use super::handle::{Simulator, serve};
+use super::plan::Plan;
+use super::{Command, ControlPort};
+
+/// How long the calls may take to come up or fail.
+const SETTLE: Duration = Duration::from_secs(120);
+
+/// Options of `simulate`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Read the plan (first line) and commands from standard input, one JSON object per line
+    #[arg(long)]
+    commands: bool,
+    /// How long to stay connected after all subscribers have dialled, in seconds
+    #[arg(long, default_value_t = 10)]
+    stay: u64,
+    /// Calls per second [default: as fast as the LNS accepts them]
+    #[arg(long)]
+    rate: Option<f64>,
+    /// Maximum number of calls in setup at the same time
+    #[arg(long)]
+    concurrency: Option<u32>,
+    #[command(flatten)]
+    plan: Plan,
+}
+
+impl Options {
+    /// Runs until the input ends or the stay is over. Exit code 1 if a session failed, was lost or renegotiated.
+    pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
+        if self.commands {
+            let input = io::stdin().as_fd().try_clone_to_owned()?;
+            let output = io::stdout().as_fd().try_clone_to_owned()?;
+            serve(ControlPort::new(input, output))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let mut simulator = Simulator::start_thread(&self.plan)?;
+        let sessions = self.plan.sessions;
+        simulator.ask(&Command::Dial {
+            sessions,
+            rate: self.rate,
+            concurrency: self.concurrency,
+        })?;
+        let all = u64::from(sessions);
+        simulator.wait_until("the end of the set-ups", SETTLE, |report| {
+            report.sessions_asked == all && report.sessions_pending == 0
+        })?;
+        std::thread::sleep(Duration::from_secs(self.stay));
+        let report = simulator.report()?;
+        simulator.ask(&Command::Close)?;
+        println!("{}", serde_json::to_string_pretty(&report)?);
+        let unharmed = report.sessions_open == all && report.sessions_renegotiated == 0;
+        Ok(if unharmed {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! Finds or builds the `holdfast` program.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use holdfast_host::command::run;
+use holdfast_host::daemon::{self, build};
+use holdfast_host::toolchain::{own_profile, target_folder, workspace};
+
+/// The commit to which an upgrade can be rolled back.
+pub const PREVIOUS_RELEASE: &str = "05707f7";
+
+/// The program given, else one freshly built from this workspace, in the profile in which this program was built.
+pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
+    find_or_build_in(&own_profile(), given)
+}
+
+/// As [`find_or_build`], in another profile.
+pub fn find_or_build_in(profile: &str, given: Option<&Path>) -> io::Result<PathBuf> {
+    match given {
+        Some(program) => program.canonicalize(),
+        None => build(&mut build_command(profile)),
+    }
+}
+
+/// The stand-in for a later release, freshly built into a folder of its own: a version of the session table more, and rows with a field more (`COMMAND_VERSION` in `cluster/src/limits.rs`).
+pub fn build_next() -> io::Result<PathBuf> {
+    let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
+    flags += " --cfg holdfast_next";
+    build(
+        build_command(&own_profile())
+            .env("RUSTFLAGS", flags.trim_start())
+            .env_remove("CARGO_ENCODED_RUSTFLAGS")
+            .arg("--target-dir")
+            .arg(target_folder().join("next")),
+    )
+}
+
+/// Builds an earlier release from the Git history. Later runs reuse its sources and its build.
+pub fn build_release(commit: &str) -> io::Result<PathBuf> {
+    println!("building release {commit} from the Git history");
+    let directory = target_folder().join("releases").join(commit);
+    let sources = directory.join("sources");
+    if !sources.exists() {
+        fs::create_dir_all(&directory)?;
+        let unfinished = tempfile::tempdir_in(&directory)?;
+        let git =
+            |arguments: &[&str]| run(Command::new("git").args(arguments).current_dir(unfinished.path()));
+        git(&["clone", "--no-checkout", &workspace().to_string_lossy(), "."])
+            .and_then(|_| git(&["checkout", "--detach", commit]))
+            .map_err(|error| {
+                io::Error::other(format!(
+                    "cannot check out {commit}; `git fetch --unshallow` completes a shallow clone: {error}"
+                ))
+            })?;
+        fs::rename(unfinished.keep(), &sources)?;
+    }
+    build(
+        build_command(&own_profile())
+            .current_dir(sources)
+            .arg("--target-dir")
+            .arg(directory.join("target")),
+    )
+}
+
+/// Uses the features of the whole workspace, with which this program was built too, so only the last step is left to do.
+fn build_command(profile: &str) -> Command {
+    daemon::build_command(profile, &["--workspace"])
+}

@@ -1,0 +1,87 @@
+//! Child processes: run to the end, or kept in a process group that is killed when its owner is dropped.
+
+use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use holdfast_host::Result;
+use holdfast_host::process::Process;
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+
+use super::namespace::is_testbed;
+
+/// Every process group that lives; what a signal to the program has to kill.
+static GROUPS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+
+/// How long an interrupted testbed process may take to clean up.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
+
+/// How often a wait looks again.
+pub const POLL: Duration = Duration::from_millis(10);
+
+/// A child that leads a process group of its own; dropping it kills the group.
+#[derive(Debug)]
+pub struct ProcessGroup(Process);
+
+impl ProcessGroup {
+    pub fn spawn(command: &mut Command) -> Result<Self> {
+        // The lock is held across the spawn, so that a signal finds the group or prevents it.
+        let mut groups = GROUPS.lock().expect("no panic while the set of groups is locked");
+        let leader = Process::spawn(command.process_group(0))?;
+        groups.insert(leader.pid().as_raw());
+        Ok(Self(leader))
+    }
+
+    /// Kills the whole group without a word and reaps the leader.
+    pub fn kill(&mut self) {
+        let _ = killpg(self.pid(), Signal::SIGKILL);
+        let _ = self.0.kill();
+    }
+}
+
+/// All other operations apply to the leader only.
+impl Deref for ProcessGroup {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.0
+    }
+}
+
+impl DerefMut for ProcessGroup {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.0
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        self.kill();
+        GROUPS
+            .lock()
+            .expect("no panic while the set of groups is locked")
+            .remove(&self.pid().as_raw());
+    }
+}
+
+/// Ends every group; afterwards none can be started, as the set stays locked. Only for the end of the program.
+pub fn kill_all_for_exit() {
+    let groups = GROUPS.lock().expect("no panic while the set of groups is locked");
+    // Another process of the testbed needs the chance to end the groups that it has started.
+    let testbeds = groups.iter().filter(|group| is_testbed(group.cast_unsigned()));
+    let testbeds: Vec<_> = testbeds
+        .filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok())
+        .collect();
+    let until = Instant::now() + CLEANUP_LIMIT;
+    while testbeds.iter().any(|group| is_testbed(group.cast_unsigned())) && Instant::now() < until {
+        std::thread::sleep(POLL);
+    }
+    for group in groups.iter() {
+        let _ = killpg(Pid::from_raw(*group), Signal::SIGKILL);
+    }
+    std::mem::forget(groups);
+}
