@@ -74,6 +74,8 @@ impl Memory {
 /// One node: how to start it, and the process while it runs. Dropped, it is killed.
 #[derive(Debug)]
 pub struct Daemon {
+    /// The command line in front of `program`, such as `ip netns exec NAME`.
+    launcher: Vec<String>,
     program: PathBuf,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
@@ -86,6 +88,7 @@ impl Daemon {
     /// A node that `program` becomes with `arguments`; it listens on `address`, and what it prints goes to `log`.
     pub fn new(program: &Path, arguments: Vec<String>, address: SocketAddr, log: PathBuf) -> Self {
         Self {
+            launcher: Vec::new(),
             program: program.to_owned(),
             arguments,
             environment: Vec::new(),
@@ -95,21 +98,31 @@ impl Daemon {
         }
     }
 
+    /// `holdfast run --config FILE` behind a launcher, which may be empty. The log is next to the file.
+    pub fn with_config(launcher: Vec<String>, program: &Path, file: &Path, address: SocketAddr) -> Self {
+        let arguments = vec!["run".into(), "--config".into(), file.display().to_string()];
+        let mut daemon = Self::new(program, arguments, address, file.with_file_name("log"));
+        daemon.launcher = launcher;
+        daemon
+    }
+
     /// From the next start on the process has this in its environment.
     pub fn set_environment(&mut self, name: &str, value: &str) {
         self.environment.push((name.into(), value.into()));
     }
 
-    /// From the next start on the process gets these arguments.
-    pub fn set_arguments(&mut self, arguments: Vec<String>) {
-        self.arguments = arguments;
+    /// Sets the binary for the next start.
+    pub fn set_program(&mut self, program: &Path) {
+        self.program = program.to_owned();
     }
 
     /// Starts the process without waiting for anything.
     pub fn spawn(&mut self) -> Result<(), Error> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let mut command = Command::new(&self.program);
+        let mut words = self.launcher.iter().map(Path::new).chain([&*self.program]);
+        let mut command = Command::new(words.next().expect("the program is always there"));
         command
+            .args(words)
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())

@@ -12,6 +12,7 @@ use socket2::{Domain, SockFilter, Socket, Type};
 use super::error::expect_that;
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
+use crate::topology::Veth;
 
 pub type Mac = [u8; 6];
 
@@ -92,15 +93,8 @@ pub fn tagged(frame: &[u8], vlan: u16) -> Vec<u8> {
 
 /// Joins two namespaces with a cable that has room for two tags, and sends nothing by itself.
 pub fn cable(one: &Namespace, other: &Namespace, name: &str, other_name: &str) -> Result<()> {
-    one.ip(&format!(
-        "link add {name} mtu 1504 type veth peer name {other_name} mtu 1504 netns {}",
-        other.name()
-    ))?;
-    for (namespace, name) in [(one, name), (other, other_name)] {
-        namespace.ip(&format!("link set {name} addrgenmode none"))?;
-        namespace.ip(&format!("link set {name} up"))?;
-    }
-    Ok(())
+    let veth = Veth::create([(one, name), (other, other_name)], "mtu 1504")?;
+    veth.set("addrgenmode none")?.set("up").map(drop)
 }
 
 /// Starts QEMU as the peer of one pseudowire, from `ends[0]` to `ends[1]`, with the interface `tapNUMBER`.

@@ -43,6 +43,7 @@ pub mod process;
 pub mod radclient;
 pub mod server;
 pub mod stats;
+pub mod topology;
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -51,6 +52,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use holdfast_host::{Error, Result};
 
+use crate::topology::Veth;
 use guest::Guest;
 use image::{Image, System};
 use namespace::Namespace;
@@ -84,27 +86,15 @@ impl Lab {
         let lns = Namespace::create("lns")?;
         let behind = Namespace::create("behind")?;
         lns.ip("link add access type bridge")?;
-        lns.ip(&format!("addr add {LNS_ADDRESS}/24 dev access"))?;
-        lns.ip("link set access up")?;
-        lns.ip(&format!(
-            "link add core type veth peer name eth0 netns {}",
-            behind.name()
-        ))?;
-        lns.ip(&format!("addr add {LNS_CORE_ADDRESS}/24 dev core"))?;
-        lns.ip("link set core up")?;
-        behind.ip(&format!("addr add {BEHIND_ADDRESS}/24 dev eth0"))?;
-        behind.ip("link set eth0 up")?;
+        lns.bring_up("access", format!("{LNS_ADDRESS}/24"))?;
+        Veth::create([(&lns, "core"), (&behind, "eth0")], "")?
+            .up([format!("{LNS_CORE_ADDRESS}/24"), format!("{BEHIND_ADDRESS}/24")])?;
         behind.ip(&format!("route add default via {LNS_CORE_ADDRESS}"))?;
         lns.ip("-6 addr add 2001:db8:ff::1/64 dev core nodad")?;
         behind.ip(&format!("-6 addr add {BEHIND_ADDRESS6}/64 dev eth0 nodad"))?;
         behind.ip("-6 route add default via 2001:db8:ff::1")?;
-        for path in [
-            "/proc/sys/net/ipv4/ip_forward",
-            "/proc/sys/net/ipv6/conf/all/forwarding",
-        ] {
-            let forward = lns.enter(|| fs::write(path, "1"))?;
-            forward.map_err(|source| Error::io(path, source))?;
-        }
+        lns.sysctl("ipv4/ip_forward", 1)?;
+        lns.sysctl("ipv6/conf/all/forwarding", 1)?;
 
         let directory = std::env::temp_dir().join(lns.name());
         fs::create_dir_all(&directory).map_err(|source| Error::io(&directory, source))?;

@@ -58,6 +58,16 @@ impl Namespace {
         command
     }
 
+    /// The prefix of a command line that runs in this namespace.
+    pub fn launcher(&self) -> Vec<String> {
+        ["ip", "netns", "exec", &self.name].map(String::from).into()
+    }
+
+    /// Like [`Self::launcher`], and pins the command to a list of cores.
+    pub fn pinned_launcher(&self, cores: &str) -> Vec<String> {
+        [self.launcher(), ["taskset", "-c", cores].map(String::from).into()].concat()
+    }
+
     /// Runs a closure on a thread inside. A socket opened there stays inside wherever it is used.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         let path = Path::new(FOLDER).join(&self.name);

@@ -17,7 +17,6 @@ pub fn sections(address: Ipv4Addr) -> String {
 
 /// Its own. Its subscribers may reach `host`, an address of its namespace; they cannot reach `address`, to which tunnels lead.
 pub fn settings(core: &Namespace, address: Ipv4Addr, host: Ipv4Addr) -> Settings {
-    let launcher = ["ip", "netns", "exec", core.name()];
     Settings {
         shards: 1,
         tun: "always",
@@ -25,7 +24,7 @@ pub fn settings(core: &Namespace, address: Ipv4Addr, host: Ipv4Addr) -> Settings
         pool: "100.96.0.0/15",
         lac: "host_name = \"*\"\nsecret = \"between two LNSs\"",
         sections: format!("[protect]\nopen = [\"permit in ip from any to {host}\"]\n"),
-        launcher: launcher.map(str::to_owned).to_vec(),
+        launcher: core.launcher(),
         ..Settings::default()
     }
 }

@@ -3,13 +3,17 @@
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{fs, io};
 
 use holdfast_config::L2tpConfig;
+use holdfast_host::command::run;
 use holdfast_host::port::unused_port;
+use holdfast_host::{Error, Result};
 
 use crate::cleanup;
 use crate::daemon::Daemon;
+use crate::error::expect_that;
 
 /// Name and password of the one user.
 pub const USER: &str = "bench";
@@ -18,6 +22,8 @@ pub const USER: &str = "bench";
 #[derive(Debug)]
 pub struct NodeUnderTest {
     pub daemon: Daemon,
+    /// The binary for operator commands.
+    pub program: PathBuf,
     /// Its data, log and configuration; removed in the end.
     folder: tempfile::TempDir,
     data_dir: PathBuf,
@@ -116,18 +122,54 @@ impl NodeUnderTest {
             .data_dir
             .clone()
             .unwrap_or_else(|| folder.path().join("data"));
-        fs::write(&file, config(folder.path(), &data_dir, address, settings))?;
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
-        let mut command = settings.launcher.clone();
-        command.push(program.display().to_string());
-        command.extend(["run".into(), "--config".into(), file.display().to_string()]);
-        let first = PathBuf::from(command.remove(0));
-        let daemon = Daemon::new(&first, command, address, folder.path().join("log"));
+        write(&file, &config(folder.path(), &data_dir, address, settings))?;
         Ok(Self {
-            daemon,
+            daemon: Daemon::with_config(settings.launcher.clone(), program, &file, address),
+            program: program.to_owned(),
             folder,
             data_dir,
         })
+    }
+
+    /// Writes the configuration, starts the node, and waits until it listens.
+    pub fn start(program: &Path, settings: &Settings) -> Result<Self> {
+        let mut node = Self::with(program, settings).map_err(|source| Error::io("configuration", source))?;
+        node.daemon.start().map_err(Error::unmet)?;
+        Ok(node)
+    }
+
+    pub fn spawn(&mut self) -> Result<()> {
+        self.daemon.spawn().map_err(Error::unmet)
+    }
+
+    /// Returns when its data folder is free: behind an anycast address the server dies a moment after its parent.
+    pub fn kill(&mut self) -> Result<()> {
+        self.daemon.kill().map_err(Error::unmet)?;
+        let lock = self.data_folder().join("lock");
+        let free = fs::File::open(&lock).and_then(|lock| lock.lock());
+        free.map_err(|source| Error::io(&lock, source))
+    }
+
+    pub fn terminate(&mut self) -> Result<()> {
+        let status = self.daemon.terminate().map_err(Error::unmet)?;
+        expect_that(status.success(), || format!("the node ended with {status}"))
+    }
+
+    /// Runs a command against a node's socket.
+    pub fn ask(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new(&self.program);
+        run(command.args(arguments).arg("--socket").arg(self.socket()))
+    }
+
+    /// Changes the text of a node's configuration, and reloads it.
+    pub fn reload(&self, change: impl FnOnce(String) -> String) -> Result<()> {
+        let text = fs::read_to_string(self.config_file()).map_err(Error::unmet)?;
+        fs::write(self.config_file(), change(text)).map_err(Error::unmet)?;
+        self.ask(&["reload"]).map(drop)
+    }
+
+    pub fn config_file(&self) -> PathBuf {
+        self.folder().join("holdfast.toml")
     }
 
     pub fn folder(&self) -> &Path {
@@ -149,6 +191,12 @@ impl NodeUnderTest {
         self.daemon.kill().map_err(io::Error::other)?;
         Ok(cleanup::keep_folder(self.folder))
     }
+}
+
+/// Writes a configuration file that only its owner can read.
+pub fn write(file: &Path, text: &str) -> io::Result<()> {
+    fs::write(file, text)?;
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600))
 }
 
 /// The configuration of a node whose socket lies in `folder`.

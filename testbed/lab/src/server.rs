@@ -1,9 +1,8 @@
 //! Holdfast itself in the lab's LNS namespace: configured, started, killed, asked.
 
 use std::fmt::Write as _;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -84,8 +83,7 @@ impl<'a> Server<'a> {
     /// Writes the configuration and starts the daemon; returns when it answers on its operator's socket.
     pub fn start(lab: &'a Lab, settings: &Settings) -> Result<Self> {
         let path = configuration_path(lab);
-        fs::write(&path, configuration(lab, settings)).map_err(|source| Error::io(&path, source))?;
-        fs::set_permissions(&path, Permissions::from_mode(0o600))
+        crate::node_config::write(&path, &configuration(lab, settings))
             .map_err(|source| Error::io(&path, source))?;
         let mut server = Self {
             lab,

@@ -1,11 +1,9 @@
 //! `bench --probes`: what it costs to measure every line, in CPU time, memory and disk space.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
 use holdfast::api::{Reply, Request};
-use holdfast_host::command::run;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
@@ -81,12 +79,8 @@ pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
     open_tunnels(&mut simulator, setting.tunnels)?;
     grow(&mut simulator, setting, sessions)?;
     let off = measure(&node, TIME_OFF)?;
-    let file = node.folder().join("holdfast.toml");
-    fs::write(&file, fs::read_to_string(&file)?.replace(OFF, ON))?;
-    run(Command::new(&setting.program)
-        .args(["reload", "--socket"])
-        .arg(node.socket()))
-    .map_err(io::Error::other)?;
+    node.reload(|text| text.replace(OFF, ON))
+        .map_err(io::Error::other)?;
     std::thread::sleep(WARM_UP);
     let on = measure(&node, TIME_ON)?;
     let lacs = node_api::ask(&node.socket(), Request::Lacs)

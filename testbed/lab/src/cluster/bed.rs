@@ -13,12 +13,9 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
-
-use holdfast_host::command::run;
 
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe, radius};
@@ -34,6 +31,7 @@ use crate::load_generator::Plan;
 use crate::namespace::Namespace;
 use crate::node_config::{self, NodeUnderTest};
 use crate::process::ProcessGroup;
+use crate::topology::Veth;
 
 /// The address that LACs see.
 pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -300,19 +298,18 @@ impl Bed {
             let far = format!("10.{number}.{id}.1/24");
             let near = format!("10.{number}.{id}.2/24");
             link(
-                &router.namespace,
-                &format!("n{id}"),
-                &far,
-                &namespace,
-                &format!("r{number}"),
-                &near,
+                [
+                    (&router.namespace, &format!("n{id}")),
+                    (&namespace, &format!("r{number}")),
+                ],
+                [&far, &near],
             )?;
             if let Some(recorder) = &self.recorder {
                 recorder.capture(&router.namespace, id)?;
             }
         }
         if self.common.ipv6 {
-            sysctl(&namespace, "../ipv6/conf/all/forwarding", "1")?;
+            namespace.sysctl("ipv6/conf/all/forwarding", 1)?;
             let (far, near) = (router6(id), format!("fd00:2:{id}::2"));
             let router = &self.router(2).namespace;
             router.ip(&format!("-6 addr add {far}/64 dev n{id} nodad"))?;
@@ -331,12 +328,11 @@ impl Bed {
                 let [near, far] =
                     [a, b].map(|id| format!("{} peer {}", mesh::address(*id), mesh::address(a + b - id)));
                 link(
-                    &left.namespace,
-                    &format!("m{b}"),
-                    &near,
-                    &right.namespace,
-                    &format!("m{a}"),
-                    &far,
+                    [
+                        (&left.namespace, &format!("m{b}")),
+                        (&right.namespace, &format!("m{a}")),
+                    ],
+                    [&near, &far],
                 )?;
             }
         }
@@ -602,11 +598,10 @@ impl Bed {
             ..node_config::Settings::default()
         };
         let address = (Ipv4Addr::LOCALHOST, 1701).into();
-        fs::write(
+        node_config::write(
             &config,
-            node_config::config(&folder, &folder.join("data"), address, &settings),
+            &node_config::config(&folder, &folder.join("data"), address, &settings),
         )?;
-        fs::set_permissions(&config, fs::Permissions::from_mode(0o600))?;
         let log = File::create(folder.join("log"))?;
         let mut command = outside.namespace.command(&common.program);
         command
@@ -656,20 +651,23 @@ pub fn router6(node: u8) -> Ipv6Addr {
 
 /// The LACs and the core with their routers.
 fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Namespace) -> Result<()> {
-    link(lac, "r1", "10.10.0.2/24", r1, "lac", "10.10.0.1/24")?;
-    link(core, "r2", &format!("{CORE}/24"), r2, "core", "10.20.0.1/24")?;
+    link([(lac, "r1"), (r1, "lac")], ["10.10.0.2/24", "10.10.0.1/24"])?;
+    link(
+        [(core, "r2"), (r2, "core")],
+        [&format!("{CORE}/24"), "10.20.0.1/24"],
+    )?;
     lac.ip("route add local 10.10.1.0/24 dev lo")?;
     lac.ip("route add default via 10.10.0.1")?;
     r1.ip("route add 10.10.0.0/16 via 10.10.0.2")?;
     core.ip("route add default via 10.20.0.1")?;
     // Flows of a LAC by their ports, flows to a subscriber by his address.
-    sysctl(r1, "fib_multipath_hash_policy", "1")?;
-    sysctl(r2, "fib_multipath_hash_policy", "0")
+    r1.sysctl("ipv4/fib_multipath_hash_policy", 1)?;
+    Ok(r2.sysctl("ipv4/fib_multipath_hash_policy", 0)?)
 }
 
 /// Each router knows the other's side through it.
 fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
-    link(r1, "r2", "10.30.0.1/24", r2, "r1", "10.30.0.2/24")?;
+    link([(r1, "r2"), (r2, "r1")], ["10.30.0.1/24", "10.30.0.2/24"])?;
     r1.ip("route add default via 10.30.0.2")?;
     r2.ip("route add 10.10.0.0/16 via 10.30.0.1")?;
     Ok(())
@@ -677,7 +675,7 @@ fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
 
 /// IPv6 between the core and its router; the nodes' links follow with the nodes.
 fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
-    sysctl(router, "../ipv6/conf/all/forwarding", "1")?;
+    router.sysctl("ipv6/conf/all/forwarding", 1)?;
     router.ip("-6 addr add fd00:20::1/64 dev core nodad")?;
     core.ip(&format!("-6 addr add {CORE6}/64 dev r2 nodad"))?;
     core.ip("-6 route add default via fd00:20::1")?;
@@ -686,47 +684,15 @@ fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
 
 /// A namespace that forwards.
 fn host(role: &str) -> Result<Namespace> {
-    let namespace = Namespace::create(role)?;
-    sysctl(&namespace, "ip_forward", "1")?;
+    let namespace = Namespace::create_router(role)?;
     for scope in ["all", "default"] {
-        sysctl(&namespace, &format!("conf/{scope}/rp_filter"), "0")?;
-        sysctl(
-            &namespace,
-            &format!("conf/{scope}/ignore_routes_with_linkdown"),
-            "1",
-        )?;
+        namespace.sysctl(&format!("ipv4/conf/{scope}/ignore_routes_with_linkdown"), 1)?;
     }
     Ok(namespace)
 }
 
-/// Sets a knob below `net/ipv4` of a namespace.
-fn sysctl(namespace: &Namespace, name: &str, value: &str) -> Result<()> {
-    let path = format!("/proc/sys/net/ipv4/{name}");
-    namespace.enter(|| fs::write(&path, value))??;
-    Ok(())
-}
-
 /// A cable between two namespaces.
-fn link(
-    left: &Namespace,
-    left_device: &str,
-    left_address: &str,
-    right: &Namespace,
-    right_device: &str,
-    right_address: &str,
-) -> Result<()> {
-    left.ip(&format!(
-        "link add {left_device} type veth peer name {right_device} netns {}",
-        right.name()
-    ))?;
-    for (end, device, address) in [
-        (left, left_device, left_address),
-        (right, right_device, right_address),
-    ] {
-        end.ip(&format!("addr add {address} dev {device}"))?;
-        end.ip(&format!("link set {device} up"))?;
-        // As a network card it takes what a program at the other end sends, so the nodes have their fast path.
-        run(end.command("ethtool").args(["-K", device, "gro", "on"]))?;
-    }
-    Ok(())
+fn link(ends: [(&Namespace, &str); 2], addresses: [&str; 2]) -> Result<()> {
+    // As a network card it takes what a program at the other end sends, so the nodes have their fast path.
+    Ok(Veth::create(ends, "")?.up(addresses)?.offload("gro on")?)
 }

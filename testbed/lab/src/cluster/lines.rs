@@ -54,7 +54,7 @@ impl FarEnd {
             pool: "100.120.0.0/16",
             lac: lac_keys,
             sections: (1..=LINES).map(user).collect(),
-            launcher: ["ip", "netns", "exec", lac.name()].map(str::to_owned).to_vec(),
+            launcher: lac.launcher(),
             ..Settings::default()
         };
         let mut node = NodeUnderTest::with(program, &settings)?;

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -200,8 +199,7 @@ impl Node {
         };
         let address = (own, 1701).into();
         let config = folder.join("holdfast.toml");
-        let arguments = arguments(&namespace, &common.program, &config);
-        let mut daemon = Daemon::new(Path::new("ip"), arguments, address, folder.join("log"));
+        let mut daemon = Daemon::with_config(namespace.launcher(), &common.program, &config, address);
         let ailments = folder.join("ailments");
         daemon.set_environment("LD_PRELOAD", &common.ailments.display().to_string());
         daemon.set_environment(ailments::VARIABLE, &ailments.display().to_string());
@@ -223,8 +221,7 @@ impl Node {
     /// From the next start on the node runs this program.
     pub fn set_program(&mut self, program: &Path) {
         self.common.program = program.to_owned();
-        let arguments = arguments(&self.namespace, program, &self.config);
-        self.daemon.set_arguments(arguments);
+        self.daemon.set_program(program);
     }
 
     /// From the next start on, the node has this [`table_panic`]; an empty text means none.
@@ -274,9 +271,7 @@ impl Node {
         };
         let folder = self.common.folder.join(format!("node{}", self.id));
         let text = node_config::config(&folder, &folder.join("data"), self.daemon.address(), &settings);
-        fs::write(&self.config, text)?;
-        fs::set_permissions(&self.config, fs::Permissions::from_mode(0o600))?;
-        Ok(())
+        Ok(node_config::write(&self.config, &text)?)
     }
 
     /// Changes the text of the configuration, and reloads it.
@@ -542,14 +537,6 @@ impl Node {
         let value = self.ask(&["cluster", "status"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("cluster status: {error}")))
     }
-}
-
-/// What `ip` is to run.
-fn arguments(namespace: &Namespace, program: &Path, config: &Path) -> Vec<String> {
-    let (program, config) = (program.display().to_string(), config.display().to_string());
-    let enter = ["netns", "exec", namespace.name()].map(str::to_owned);
-    let run = [program, "run".into(), "--config".into(), config];
-    enter.into_iter().chain(run).collect()
 }
 
 /// The keys of the `[[lac]]`, for the nodes and for the far end of their sites.

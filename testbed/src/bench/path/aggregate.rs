@@ -6,14 +6,12 @@
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
 
-use holdfast_host::command::run;
 use serde::Serialize;
 use socket2::SockRef;
 
@@ -123,14 +121,9 @@ fn phases(bed: &mut Bed, program: &Path, traffic: &Traffic) -> Result<Vec<Row>> 
         traffic.route(bed, &[3, 1, 1, 1, 1])
     })?;
     for member in &bed.members {
-        let file = member.node.folder().join("holdfast.toml");
-        fs::write(
-            &file,
-            fs::read_to_string(&file)?.replace(&rates(RATE), &rates(RATE / 2)),
-        )?;
-        run(Command::new(program)
-            .args(["reload", "--socket"])
-            .arg(member.node.socket()))?;
+        member
+            .node
+            .reload(|text| text.replace(&rates(RATE), &rates(RATE / 2)))?;
     }
     // The new rate applies from the last member's reload on.
     *traffic

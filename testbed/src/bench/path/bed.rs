@@ -9,15 +9,14 @@
 //! What arrives for the load's address in the core is dropped there, what arrives at the LAC as load is dropped by its
 //! socket's filter: the interfaces count it before.
 
-use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
-use std::process::Command;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::cleanup::ChangedSetting;
 use holdfast_lab::namespace::Namespace;
+use holdfast_lab::topology::Veth;
 
 use super::counter::Counter;
 
@@ -72,23 +71,15 @@ impl Bed {
     pub fn build(queues: u8) -> Result<Self> {
         let both = format!("mtu {ACCESS_MTU} txqueuelen {QUEUE} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
-        let (lac, server, core) = (
-            Namespace::create("lac")?,
-            Namespace::create("srv")?,
-            Namespace::create("core")?,
-        );
+        let (lac, server, core) = (quiet_router("lac")?, quiet_router("srv")?, quiet_router("core")?);
         for (near, far, address) in [
             ("access", &lac, format!("{}/16", SERVER.ip())),
             ("core", &core, "203.0.113.1/24".to_owned()),
         ] {
-            server.ip(&format!(
-                "link add {near} {both} type veth peer name eth0 {both} netns {}",
-                far.name()
-            ))?;
-            server.ip(&format!("addr add {address} dev {near}"))?;
-            server.ip(&format!("link set {near} up"))?;
+            Veth::create([(&server, near), (far, "eth0")], &both)?;
+            server.bring_up(near, address)?;
             far.ip("link set eth0 up")?;
-            offload(&server, near, NEAR)?;
+            server.offload(near, NEAR)?;
         }
         for number in 0..LACS {
             lac.ip(&format!("addr add {}/16 dev eth0", lac_address(number).ip()))?;
@@ -99,9 +90,6 @@ impl Bed {
         core.ip("route add blackhole 198.51.100.0/24")?;
         core.ip(&format!("addr add {PROBED}/32 dev lo"))?;
         server.ip(&format!("route add 198.51.100.0/24 via {CORE}"))?;
-        for namespace in [&lac, &server, &core] {
-            namespace.enter(sysctl)??;
-        }
         Ok(Self {
             at_lac: Counter::open(&lac, "eth0")?,
             at_core: Counter::open(&core, "eth0")?,
@@ -116,7 +104,7 @@ impl Bed {
     /// on for TCP, as real hosts have it.
     pub fn set_far_offload(&self, on: bool) -> Result<()> {
         for namespace in [&self.lac, &self.core] {
-            offload(namespace, "eth0", if on { "gro on" } else { "gro off" })?;
+            namespace.offload("eth0", if on { "gro on" } else { "gro off" })?;
         }
         Ok(())
     }
@@ -130,13 +118,13 @@ impl Bed {
         };
         [&self.lac, &self.core]
             .into_iter()
-            .try_for_each(|namespace| offload(namespace, "eth0", feature))
+            .try_for_each(|namespace| namespace.offload("eth0", feature))
     }
 
     /// Has the server's host route IPv6 to the core, whose host itself has none.
     pub fn enable_ipv6(&self) -> Result<()> {
-        let switches = "cd /proc/sys/net/ipv6/conf/all && echo 0 > disable_ipv6 && echo 1 > forwarding";
-        run(self.server.command("sh").args(["-c", switches]))?;
+        self.server.sysctl("ipv6/conf/all/disable_ipv6", 0)?;
+        self.server.sysctl("ipv6/conf/all/forwarding", 1)?;
         let core = hardware_address(&self.core, "eth0")?;
         for settings in [
             format!("addr replace {SERVER6}/64 dev core nodad"),
@@ -177,25 +165,13 @@ pub fn hardware_address(namespace: &Namespace, interface: &str) -> Result<String
     run(namespace.command("cat").arg(path)).map(|text| text.trim().to_owned())
 }
 
-pub(super) fn sysctl() -> Result<()> {
-    for (path, value) in [
-        // Nobody solicits routers between the packets that are counted.
-        ("ipv6/conf/all/disable_ipv6", "1"),
-        ("ipv4/ip_forward", "1"),
-        ("ipv4/conf/all/rp_filter", "0"),
-        ("ipv4/conf/default/rp_filter", "0"),
-        ("ipv4/conf/all/send_redirects", "0"),
-    ] {
-        let path = format!("/proc/sys/net/{path}");
-        fs::write(&path, value).map_err(|source| Error::io(&path, source))?;
-    }
-    Ok(())
-}
-
-pub(super) fn offload(namespace: &Namespace, interface: &str, features: &str) -> Result<()> {
-    let mut command: Command = namespace.command("ethtool");
-    command.args(["-K", interface]).args(features.split_whitespace());
-    run(&mut command).map(drop)
+/// Creates a forwarding namespace that sends no packets of its own.
+pub(super) fn quiet_router(role: &str) -> Result<Namespace> {
+    let namespace = Namespace::create_router(role)?;
+    // Nobody solicits routers between the packets that are counted.
+    namespace.sysctl("ipv6/conf/all/disable_ipv6", 1)?;
+    namespace.sysctl("ipv4/conf/all/send_redirects", 0)?;
+    Ok(namespace)
 }
 
 /// The machine's sizes of socket buffers; those of a program that asks for none are among them.

@@ -137,16 +137,12 @@ impl Server {
 }
 
 fn holdfast(bed: &Bed, cores: &str, settings: Settings, program: &Path) -> Result<NodeUnderTest> {
-    let launcher = ["ip", "netns", "exec", bed.server.name(), "taskset", "-c", cores];
     let settings = Settings {
         tun: "always",
         listen: Some(SocketAddr::from(SERVER)),
         pool: POOL,
-        launcher: launcher.map(String::from).to_vec(),
+        launcher: bed.server.pinned_launcher(cores),
         ..settings
     };
-    let mut node =
-        NodeUnderTest::with(program, &settings).map_err(|source| Error::io("configuration", source))?;
-    node.daemon.start().map_err(Error::unmet)?;
-    Ok(node)
+    NodeUnderTest::start(program, &settings)
 }

@@ -197,7 +197,7 @@ fn start_far_end(bed: &Bed, switch: &Namespace) -> Result<NodeUnderTest> {
         shards: 1,
         tun: "never",
         listen: Some(SocketAddr::from((PEER, 1701))),
-        launcher: ["ip", "netns", "exec", bed.lac.name()].map(str::to_owned).to_vec(),
+        launcher: bed.lac.launcher(),
         lac: "host_name = '*'\nversions = [3]",
         sections: "[[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 5\nlac = 'any'\nbroadcast_rate = 100000\n".to_owned(),
         ..Settings::default()

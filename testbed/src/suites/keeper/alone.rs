@@ -30,7 +30,7 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         let refusals = stage.node.refusals()?;
         // Counted by the packet threads, and in no checkpoint yet.
         wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
-        stage.without_loss("kill -9", |node| node.kill().map(|()| sleep(ABSENCE)))?;
+        stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(ABSENCE)))?;
         expect_that(!stage.stream.round_to(SLOW), || {
             "the slow way needs no daemon".to_owned()
         })?;
@@ -59,11 +59,11 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
 
 fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
     for moment in 0..MOMENTS {
-        node.kill()?;
-        node.spawn()?;
+        node.own.kill()?;
+        node.own.spawn()?;
         sleep((start / MOMENTS).mul_f32(moment as f32 + rand::random::<f32>()));
     }
-    node.kill()?;
+    node.own.kill()?;
     node.start()
 }
 
@@ -85,8 +85,8 @@ fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
 }
 
 fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
-    node.terminate()?;
-    node.set_program(next);
+    node.own.terminate()?;
+    node.own.daemon.set_program(next);
     node.configure("shards = 2", "shards = 3")?;
     node.configure(POOL, &format!("{POOL}\", \"{OTHER_POOL}"))?;
     node.start()?;
@@ -94,7 +94,7 @@ fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
 }
 
 fn shrink(node: &mut Node<'_>) -> Result<()> {
-    node.kill()?;
+    node.own.kill()?;
     node.configure("shards = 3", "shards = 1")?;
     node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
     // As of a subscriber who has gone, and one of the operator's.
@@ -137,10 +137,10 @@ pub fn announced(program: &Path) -> Result<()> {
             let _monitor =
                 ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
             stage.without_loss("kill -9 behind an anycast address", |node| {
-                node.kill().and_then(|()| node.start())
+                node.own.kill().and_then(|()| node.start())
             })?;
             stage.without_loss("a restart there", |node| {
-                node.terminate()?;
+                node.own.terminate()?;
                 bed.server.ip(&format!(
                     "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
                 ))?;
@@ -172,7 +172,7 @@ pub fn protected(program: &Path) -> Result<()> {
                 let router = node.bed.core.enter(|| UdpSocket::bind((CORE, PORT + 1)))?;
                 let router = router.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
                 let router = router.map_err(|source| Error::io("the router's socket", source))?;
-                node.kill()?;
+                node.own.kill()?;
                 node.start()?;
                 wait_for("packets to be refused", || Ok(node.drops("protected")? > 0))?;
                 expect_that(router.recv(&mut [0]).is_err(), || {
@@ -197,7 +197,7 @@ pub fn runs_out(program: &Path) -> Result<()> {
         )?,
         FEW,
         |stage| {
-            stage.node.kill()?;
+            stage.node.own.kill()?;
             stage.wait_for_silence("the lease")?;
             stage.node.wait_until_gone()?;
             stage.node.start()?;
@@ -214,16 +214,16 @@ pub fn ended(program: &Path) -> Result<()> {
         expect_that(refused.is_err(), || {
             "the keeper has let go of a node that runs".to_owned()
         })?;
-        stage.without_loss("SIGTERM", |node| node.terminate())?;
+        stage.without_loss("SIGTERM", |node| node.own.terminate())?;
         stage.node.command("keeper --end")?;
         stage.node.wait_until_gone()?;
         stage.node.start()?;
         stage.wait_for_packets()?;
-        stage.node.kill()?;
+        stage.node.own.kill()?;
         stage.node.configure("[tun]", "[tun]\noffload = false")?;
         stage.node.start()?;
         stage.wait_for_packets()?;
-        stage.node.kill()?;
+        stage.node.own.kill()?;
         bed.server.ip("link del holdfast0")?;
         stage.node.start()?;
         wait_for("packets to go by a new TUN", || Ok(stage.stream.round_to(SLOW)))?;

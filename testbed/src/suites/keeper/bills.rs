@@ -31,9 +31,9 @@ pub fn exact(program: &Path) -> Result<()> {
     Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
         wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
         stage.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
-            node.kill()?;
+            node.own.kill()?;
             node.start()?;
-            node.terminate()?;
+            node.own.terminate()?;
             node.start()
         })?;
         stage.node.order("shutdown --disconnect")?;

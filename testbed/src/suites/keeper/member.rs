@@ -21,25 +21,25 @@ pub fn stragglers(program: &Path) -> Result<()> {
         Node::new(&bed, program, member(1, &keys, settings()))?,
         FEW,
         |stage| {
-            stage.without_loss("kill -9 of a member", |node| node.kill())?;
+            stage.without_loss("kill -9 of a member", |node| node.own.kill())?;
             let links = bed.server.ip("link")?;
             expect_that(!links.contains("holdfast0"), || {
                 "a dead member is not withdrawn".to_owned()
             })?;
-            other.kill()?;
-            stage.node.spawn()?;
+            other.own.kill()?;
+            stage.node.own.spawn()?;
             stage.wait_for_silence("the start of a process that has not followed the cluster")?;
-            other.spawn()?;
+            other.own.spawn()?;
             stage.wait_for_packets()?;
             stage.expect_exact_accounts()?;
-            other.kill()?;
-            stage.without_loss("kill -9 of both", |node| node.kill())?;
+            other.own.kill()?;
+            stage.without_loss("kill -9 of both", |node| node.own.kill())?;
             stage.node.order("cluster recover --force")?;
             stage.node.wait_until_gone()?;
-            stage.node.spawn()?;
+            stage.node.own.spawn()?;
             stage.wait_for_packets()?;
             stage.without_loss("kill -9 of a cluster of one", |node| {
-                node.kill().and_then(|()| node.start())
+                node.own.kill().and_then(|()| node.start())
             })?;
             stage.expect_exact_accounts()
         },
@@ -67,7 +67,7 @@ pub fn removed(program: &Path) -> Result<()> {
                 let now = status.fast_path.map(|fast| fast.packets);
                 Ok(std::mem::replace(&mut before, now) == now)
             })?;
-            stage.node.kill()?;
+            stage.node.own.kill()?;
             stage.node.wait_until_gone()
         },
     )

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,6 @@ const PATIENCE: Duration = Duration::from_secs(45);
 pub struct Node<'a> {
     pub own: NodeUnderTest,
     pub bed: &'a Bed,
-    program: PathBuf,
 }
 
 #[derive(Debug)]
@@ -44,7 +43,7 @@ pub struct Stage<'a> {
 pub fn bed() -> Result<Bed> {
     let bed = Bed::build(QUEUES)?;
     for far in [&bed.lac, &bed.core] {
-        run(far.command("ethtool").args(["-K", "eth0", "gro", "on"]))?;
+        far.offload("eth0", "gro on")?;
     }
     bed.core.ip(&format!("addr add {}/32 dev lo", SLOW.ip()))?;
     bed.server.ip(&format!("route add default via {CORE}"))?;
@@ -76,38 +75,18 @@ pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Resul
 
 impl<'a> Node<'a> {
     pub fn new(bed: &'a Bed, program: &Path, settings: Settings) -> Result<Self> {
-        let launcher = ["ip", "netns", "exec", bed.server.name()]
-            .map(String::from)
-            .to_vec();
+        let launcher = bed.server.launcher();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = Self {
             own: own.map_err(|source| Error::io("configuration", source))?,
             bed,
-            program: program.to_owned(),
         };
-        node.spawn().map(|()| node)
-    }
-
-    pub fn spawn(&mut self) -> Result<()> {
-        self.own.daemon.spawn().map_err(Error::unmet)
-    }
-
-    /// Returns when its data folder is free: behind an anycast address the server dies a moment after its parent.
-    pub fn kill(&mut self) -> Result<()> {
-        self.own.daemon.kill().map_err(Error::unmet)?;
-        let lock = self.own.data_folder().join("lock");
-        let free = fs::File::open(&lock).and_then(|lock| lock.lock());
-        free.map_err(|source| Error::io(&lock, source))
-    }
-
-    pub fn terminate(&mut self) -> Result<()> {
-        let status = self.own.daemon.terminate().map_err(Error::unmet)?;
-        expect_that(status.success(), || format!("the node ended with {status}"))
+        node.own.spawn().map(|()| node)
     }
 
     /// Starts it, and waits until it could be killed again.
     pub fn start(&mut self) -> Result<()> {
-        self.spawn()?;
+        self.own.spawn()?;
         self.wait_until_kept()
     }
 
@@ -120,39 +99,22 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// From the next start on.
-    pub fn set_program(&mut self, program: &Path) {
-        let (program, file) = (program.display().to_string(), self.file().display().to_string());
-        let arguments = [
-            "netns",
-            "exec",
-            self.bed.server.name(),
-            &program,
-            "run",
-            "--config",
-            &file,
-        ];
-        self.own
-            .daemon
-            .set_arguments(arguments.map(String::from).to_vec());
-    }
-
     pub fn configure(&self, before: &str, after: &str) -> Result<()> {
-        let failed = |source| Error::io(self.file(), source);
-        let text = fs::read_to_string(self.file()).map_err(failed)?;
+        let failed = |source| Error::io(self.own.config_file(), source);
+        let text = fs::read_to_string(self.own.config_file()).map_err(failed)?;
         expect_that(text.contains(before), || {
             format!("the configuration has no {before}")
         })?;
-        fs::write(self.file(), text.replace(before, after)).map_err(failed)
+        fs::write(self.own.config_file(), text.replace(before, after)).map_err(failed)
     }
 
     /// A command that is about this node.
     pub fn order(&self, words: &str) -> Result<String> {
-        self.command(&format!("{words} --config {}", self.file().display()))
+        self.command(&format!("{words} --config {}", self.own.config_file().display()))
     }
 
     pub fn command(&self, words: &str) -> Result<String> {
-        run(self.bed.server.command(&self.program).args(words.split(' ')))
+        run(self.bed.server.command(&self.own.program).args(words.split(' ')))
     }
 
     pub fn keeper(&self) -> Result<Option<Pid>> {
@@ -196,10 +158,6 @@ impl<'a> Node<'a> {
     pub fn drops(&self, reason: &str) -> Result<u64> {
         let status = node_api::status(&self.own.socket()).map_err(Error::unmet)?;
         Ok(node_api::drops(&status, reason))
-    }
-
-    fn file(&self) -> PathBuf {
-        self.own.folder().join("holdfast.toml")
     }
 }
 

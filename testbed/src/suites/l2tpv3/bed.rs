@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
+use holdfast_lab::topology::Veth;
 
 pub const SECRET: &str = "the first secret";
 /// The keys of the answering node's `[[lac]]`.
@@ -25,20 +25,13 @@ pub struct Bed {
 impl Bed {
     pub fn build(program: &Path, is_ipv6: bool) -> Result<Self> {
         let (near, far) = (Namespace::create("near")?, Namespace::create("far")?);
-        near.ip(&format!(
-            "link add eth0 type veth peer name eth0 netns {}",
-            far.name()
-        ))?;
         let (network, suffix) = if is_ipv6 {
             ("2001:db8::", "/64 nodad")
         } else {
             ("192.0.2.", "/24")
         };
         let ends = [1, 2].map(|host| format!("{network}{host}").parse::<IpAddr>().expect("an address"));
-        for (namespace, address) in [&near, &far].into_iter().zip(ends) {
-            namespace.ip(&format!("addr add dev eth0 {address}{suffix}"))?;
-            namespace.ip("link set eth0 up")?;
-        }
+        Veth::create([(&near, "eth0"), (&far, "eth0")], "")?.up(ends.map(|end| format!("{end}{suffix}")))?;
         Ok(Self {
             near,
             far,
@@ -54,30 +47,10 @@ impl Bed {
             shards: 3,
             tun: "always",
             listen: Some(SocketAddr::new(self.ends[end], 1701)),
-            launcher: ["ip", "netns", "exec", namespace.name()]
-                .map(str::to_owned)
-                .to_vec(),
+            launcher: namespace.launcher(),
             ..settings
         };
-        let mut node = NodeUnderTest::with(&self.program, &settings).map_err(Error::unmet)?;
-        node.daemon.start().map_err(Error::unmet)?;
-        Ok(node)
-    }
-
-    /// Runs a command against a node's socket.
-    pub fn ask(&self, node: &NodeUnderTest, arguments: &[&str]) -> Result<String> {
-        run(Command::new(&self.program)
-            .args(arguments)
-            .arg("--socket")
-            .arg(node.socket()))
-    }
-
-    /// Changes the text of a node's configuration, and reloads it.
-    pub fn reload(&self, node: &NodeUnderTest, change: impl FnOnce(String) -> String) -> Result<()> {
-        let file = node.folder().join("holdfast.toml");
-        let text = std::fs::read_to_string(&file).map_err(Error::unmet)?;
-        std::fs::write(file, change(text)).map_err(Error::unmet)?;
-        self.ask(node, &["reload"]).map(drop)
+        NodeUnderTest::start(&self.program, &settings)
     }
 
     /// `holdfast call` from `near` to `far`. `arguments` are separated by spaces.

@@ -56,7 +56,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
 impl Lab {
     fn play(&mut self) -> Result<()> {
         retry(|| {
-            expect_that(self.bed.ask(&self.nodes[0], &["sites"])?.contains(" up "), || {
+            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
                 "the site is down".to_owned()
             })
         })?;
@@ -121,10 +121,10 @@ impl Lab {
     }
 
     fn ask<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
-        serde_json::from_str(&self.bed.ask(&self.nodes[end], &[command, "--json"])?).map_err(Error::unmet)
+        serde_json::from_str(&self.nodes[end].ask(&[command, "--json"])?).map_err(Error::unmet)
     }
 
     fn reload(&self, end: usize, change: impl FnOnce(String) -> String) -> Result<()> {
-        self.bed.reload(&self.nodes[end], change)
+        self.nodes[end].reload(change)
     }
 }

@@ -108,7 +108,7 @@ impl Lab {
     fn play(&mut self) -> Result<()> {
         self.expect_all_carry()?;
         retry(|| {
-            expect_that(self.bed.ask(&self.nodes[0], &["sites"])?.contains(" up "), || {
+            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
                 "the site is down".to_owned()
             })
         })?;
@@ -127,7 +127,7 @@ impl Lab {
         ] {
             retry(|| expect_state(&self.wires(1)?, name, Some(reason)))?;
         }
-        let why = self.bed.ask(&self.nodes[1], &["why", "unknown"])?;
+        let why = self.nodes[1].ask(&["why", "unknown"])?;
         expect_that(why.contains("is down: waiting for the peer"), || why.clone())?;
         let before = self.sessions()?;
         for end in [1, 0] {
@@ -172,7 +172,7 @@ impl Lab {
             let port = self.port(from, 2)?;
             retry(|| {
                 (0..20).for_each(|number| port.send(&frame(HOSTS[1 - from], HOSTS[from], number, 1514)));
-                let counters = self.bed.ask(&self.nodes[1], &["status", "--counters"])?;
+                let counters = self.nodes[1].ask(&["status", "--counters"])?;
                 let is_counted = counters
                     .lines()
                     .any(|line| line.contains(reason) && !line.trim_end().ends_with(" 0"));
@@ -190,7 +190,7 @@ impl Lab {
         self.nodes[0].daemon.start().map_err(Error::unmet)?;
         self.expect_all_carry()?;
         retry(|| {
-            let (after, listed) = (self.sessions()?, self.bed.ask(&self.nodes[1], &["sessions"])?);
+            let (after, listed) = (self.sessions()?, self.nodes[1].ask(&["sessions"])?);
             let is_replaced = after.iter().all(|ids| !before.contains(ids))
                 && listed.matches("pseudowire:").count() == WORKING;
             expect_that(is_replaced, || {
@@ -244,8 +244,7 @@ impl Lab {
     }
 
     fn wires(&self, end: usize) -> Result<Vec<EthernetInfo>> {
-        serde_json::from_str(&self.bed.ask(&self.nodes[end], &["pseudowires", "--json"])?)
-            .map_err(Error::unmet)
+        serde_json::from_str(&self.nodes[end].ask(&["pseudowires", "--json"])?).map_err(Error::unmet)
     }
 
     fn sessions(&self) -> Result<Vec<(u16, u16)>> {
@@ -258,6 +257,6 @@ impl Lab {
     }
 
     fn reload(&self, end: usize, from: &str, to: &str) -> Result<()> {
-        self.bed.reload(&self.nodes[end], |text| text.replace(from, to))
+        self.nodes[end].reload(|text| text.replace(from, to))
     }
 }

@@ -180,7 +180,7 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
 
     peer.report_circuit(&node, 0)?;
     // The tunnel must find its secret under another name.
-    let file = node.folder().join("holdfast.toml");
+    let file = node.config_file();
     let renamed = std::fs::read_to_string(&file)
         .map_err(Error::unmet)?
         .replace("\"any\"", "\"renamed\"");

@@ -103,10 +103,10 @@ fn play(bed: &Bed, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
     let both = format!("secret = \"another\"\nprevious_{old}");
     for (from, to) in [(&old, both.as_str()), (&both, "secret = \"another\"")] {
         for node in nodes.iter() {
-            let file = node.folder().join("holdfast.toml");
+            let file = node.config_file();
             let text = fs::read_to_string(&file).map_err(Error::unmet)?;
             fs::write(file, text.replace(from, to)).map_err(Error::unmet)?;
-            bed.ask(node, &["reload"])?;
+            node.ask(&["reload"])?;
             expect_accepted_messages(nodes)?;
         }
     }

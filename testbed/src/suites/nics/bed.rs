@@ -19,6 +19,7 @@ use holdfast_lab::cleanup;
 use holdfast_lab::load_generator::{Plan, Simulator};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{Settings, USER};
+use holdfast_lab::topology::Veth;
 use tempfile::TempDir;
 
 use super::member::Member;
@@ -50,7 +51,7 @@ pub struct Bed {
 impl Bed {
     /// Builds the network and starts the nodes. A single node is a standalone node.
     pub fn build(program: &Path, wiring: Wiring, nodes: u8) -> Result<Self> {
-        let router = host("router")?;
+        let router = Namespace::create_router("router")?;
         for address in [LAC, HOST] {
             router.ip(&format!("addr add {address}/32 dev lo"))?;
         }
@@ -58,7 +59,7 @@ impl Bed {
         let cluster = cluster_sections(program, &keys.path().join("keys"), nodes)?;
         let mut members = Vec::new();
         for id in 1..=nodes {
-            let namespace = host(&format!("n{id}"))?;
+            let namespace = Namespace::create_router(&format!("n{id}"))?;
             match wiring {
                 Wiring::Veth => wire_veth(&namespace, &router, id)?,
                 Wiring::Igb => wire_igb(&namespace, &router, id)?,
@@ -77,7 +78,7 @@ impl Bed {
             members.push(Member::new(id, namespace, program, wiring, settings)?);
         }
         members.iter().try_for_each(Member::wait_for_router)?;
-        members.iter_mut().try_for_each(Member::spawn)?;
+        members.iter_mut().try_for_each(|member| member.node.spawn())?;
         let bed = Self {
             members,
             router,
@@ -121,14 +122,6 @@ impl Bed {
     }
 }
 
-/// A namespace that forwards.
-fn host(role: &str) -> Result<Namespace> {
-    let namespace = Namespace::create(role)?;
-    let script = "cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 0 >conf/all/rp_filter; echo 0 >conf/default/rp_filter";
-    run(namespace.command("sh").args(["-ec", script]))?;
-    Ok(namespace)
-}
-
 /// Creates the certificates. Returns the cluster's configuration for each node.
 fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl Fn(u8) -> String + use<>> {
     let address = |id: u8| format!("10.1.{id}.2:1710");
@@ -153,13 +146,9 @@ fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl Fn(u8
 
 fn wire_veth(node: &Namespace, router: &Namespace, id: u8) -> Result<()> {
     for (name, _) in NETWORKS {
-        node.ip(&format!(
-            "link add {name} type veth peer name {name}{id} netns {}",
-            router.name()
-        ))?;
-        run(router
-            .command("ethtool")
-            .args(["-K", &format!("{name}{id}"), "gro", "on"]))?;
+        let peer = format!("{name}{id}");
+        Veth::create([(node, name), (router, &peer)], "")?;
+        router.offload(&peer, "gro on")?;
     }
     Ok(())
 }
@@ -193,10 +182,8 @@ fn wire_igb(node: &Namespace, router: &Namespace, id: u8) -> Result<()> {
 
 fn set_addresses(node: &Namespace, router: &Namespace, id: u8) -> Result<()> {
     for (name, network) in NETWORKS {
-        for (namespace, device, host) in [(node, name.to_owned(), 2), (router, format!("{name}{id}"), 1)] {
-            namespace.ip(&format!("addr add 10.{network}.{id}.{host}/24 dev {device}"))?;
-            namespace.ip(&format!("link set {device} up"))?;
-        }
+        node.bring_up(name, format!("10.{network}.{id}.2/24"))?;
+        router.bring_up(&format!("{name}{id}"), format!("10.{network}.{id}.1/24"))?;
     }
     node.ip(&format!("route add 10.1.0.0/16 via 10.1.{id}.1"))?;
     node.ip(&format!("route add 10.10.0.0/16 via 10.1.{id}.1"))?;

@@ -1,15 +1,13 @@
 //! One node of the [`Bed`](super::bed::Bed), and what can be observed of it.
 
-use std::fs::File;
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use holdfast::api::FastPathStatus;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::error::expect_that;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
@@ -22,9 +20,8 @@ use crate::suites::keeper::wait_for;
 #[derive(Debug)]
 pub struct Member {
     pub id: u8,
-    node: NodeUnderTest,
+    pub node: NodeUnderTest,
     pub namespace: Namespace,
-    program: PathBuf,
     wiring: Wiring,
 }
 
@@ -36,21 +33,17 @@ impl Member {
         wiring: Wiring,
         settings: Settings,
     ) -> Result<Self> {
-        let launcher = ["ip", "netns", "exec", namespace.name()]
-            .map(String::from)
-            .to_vec();
+        let launcher = namespace.launcher();
         let node = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = node.map_err(|source| Error::io("configuration", source))?;
         if wiring == Wiring::Veth {
             node.daemon
                 .set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
         }
-        let program = program.to_owned();
         Ok(Self {
             id,
             node,
             namespace,
-            program,
             wiring,
         })
     }
@@ -65,29 +58,10 @@ impl Member {
         wait_for("the router", || self.namespace.enter(|| (1..=3).all(is_refused)))
     }
 
-    pub fn spawn(&mut self) -> Result<()> {
-        self.node.daemon.spawn().map_err(Error::unmet)
-    }
-
-    /// Returns when the daemon has died too, a moment after its parent.
-    pub fn kill(&mut self) -> Result<()> {
-        self.node.daemon.kill().map_err(Error::unmet)?;
-        let lock = self.node.data_folder().join("lock");
-        let free = File::open(&lock).and_then(|lock| lock.lock());
-        free.map_err(|source| Error::io(&lock, source))
-    }
-
-    pub fn terminate(&mut self) -> Result<()> {
-        let status = self.node.daemon.terminate().map_err(Error::unmet)?;
-        expect_that(status.success(), || {
-            format!("node {} ended with {status}", self.id)
-        })
-    }
-
     /// Runs a command of the command line for this node.
     pub fn order(&self, words: &str) -> Result<String> {
-        let config = self.node.folder().join("holdfast.toml");
-        run(Command::new(&self.program)
+        let config = self.node.config_file();
+        run(Command::new(&self.node.program)
             .args(words.split(' '))
             .arg("--config")
             .arg(config))
@@ -95,7 +69,11 @@ impl Member {
 
     /// Makes the keeper detach the program.
     pub fn end_keeper(&self) -> Result<()> {
-        run(self.namespace.command(&self.program).args(["keeper", "--end"])).map(drop)
+        run(self
+            .namespace
+            .command(&self.node.program)
+            .args(["keeper", "--end"]))
+        .map(drop)
     }
 
     /// The default while the node does not answer.

@@ -64,7 +64,7 @@ pub fn standalone(program: &Path) -> Result<()> {
         stage.expect_pings()?;
         stage.hang_up()?;
         let node = &mut stage.bed.members[0];
-        node.terminate()?;
+        node.node.terminate()?;
         expect_that(node.programs("")? == 3, || {
             "a stop has detached the program".to_owned()
         })?;
@@ -83,10 +83,10 @@ impl Stage {
     fn killed_after_first_call(&mut self) -> Result<()> {
         self.call()?;
         let first = &mut self.bed.members[0];
-        first.kill()?;
+        first.node.kill()?;
         first.namespace.ip("neigh flush all")?;
         self.expect_pings()?;
-        self.bed.members[0].spawn()?;
+        self.bed.members[0].node.spawn()?;
         self.wait_until_on()?;
         self.expect_pings()
     }
@@ -143,13 +143,13 @@ impl Stage {
         self.bed.route_to(2)?;
         let first = &mut self.bed.members[0];
         let before = first.programs("")?;
-        first.terminate()?;
+        first.node.terminate()?;
         self.expect_pings()?;
         let first = &mut self.bed.members[0];
         expect_that(before > 0 && first.programs("")? == before, || {
             "a stop has detached the program".to_owned()
         })?;
-        first.spawn()?;
+        first.node.spawn()?;
         wait_for("node 1 to announce its routes", || first.is_announced())?;
         self.bed.route_to(1)
     }

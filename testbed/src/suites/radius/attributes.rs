@@ -101,7 +101,7 @@ fn dry_run(program: &Path) -> Result<()> {
         let mut command = Command::new(program);
         command
             .args(["radius", "test", user, "--json", "--auth", method, "--config"])
-            .arg(stage.node.folder().join("holdfast.toml"));
+            .arg(stage.node.config_file());
         let output = command.env("HOLDFAST_RADIUS_PASSWORD", password).output();
         let output = output.map_err(|error| Error::io("holdfast radius test", error))?;
         let report = serde_json::from_slice::<Value>(&output.stdout);

@@ -27,6 +27,7 @@ use holdfast_lab::load_generator::{
 };
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::process::POLL;
+use holdfast_lab::topology::Veth;
 
 use super::Test;
 
@@ -200,19 +201,12 @@ impl Site {
             }
             let name = if network == "10.73.0" { "access" } else { "core" };
             for (lns, last) in [(&site.old, 1), (&site.new, 2)] {
-                hub.ip(&format!(
-                    "link add to{last} type veth peer name {name} netns {}",
-                    lns.name()
-                ))?;
-                hub.ip(&format!("link set to{last} master hub up"))?;
-                lns.ip(&format!("addr add {network}.{last}/24 dev {name}"))?;
-                lns.ip(&format!("link set {name} up"))?;
+                Veth::create([(hub, &format!("to{last}")), (lns, name)], "")?
+                    .up_on_bridge("hub", format!("{network}.{last}/24"))?;
             }
         }
         for lns in [&site.old, &site.new] {
-            let path = "/proc/sys/net/ipv4/ip_forward";
-            lns.enter(|| fs::write(path, "1"))?
-                .map_err(|source| Error::io(path, source))?;
+            lns.sysctl("ipv4/ip_forward", 1)?;
         }
         Ok(site)
     }
@@ -358,12 +352,7 @@ impl Holdfast {
             .replace(OLD_POOL, NEW_POOL)
             .replace("100.66.0.1", "100.67.0.1");
         fs::write(&file, text.replace(&OLD.to_string(), &NEW.to_string())).map_err(io)?;
-        let launcher = ["netns", "exec", site.new.name()].map(String::from);
-        let mut arguments = launcher.to_vec();
-        arguments.push(program.display().to_string());
-        arguments.extend(["run".into(), "--config".into(), file.display().to_string()]);
-        let address = SocketAddr::from((NEW, 1701));
-        let mut daemon = Daemon::new(Path::new("ip"), arguments, address, folder.path().join("log"));
+        let mut daemon = Daemon::with_config(site.new.launcher(), program, &file, (NEW, 1701).into());
         let place = |name: &str| folder.path().join(name).display().to_string();
         daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &place("data"));
         daemon.set_environment("HOLDFAST_API__SOCKET", &place("holdfast.sock"));

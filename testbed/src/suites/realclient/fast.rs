@@ -4,7 +4,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_host::Result;
-use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
 use holdfast_lab::dialup::Dialup;
 use holdfast_lab::error::expect_that;
@@ -46,7 +45,7 @@ pub fn path(image: &Image) -> Result<()> {
     lab.behind.ip(&format!("addr add {ROUTER}/24 dev eth0"))?;
     lab.lns.ip(&format!("route add default via {ROUTER}"))?;
     // The other end of the pair polls, as a network card does. It leaves checksums unfinished, which the client would see.
-    run(lab.behind.command("ethtool").args(["-K", "eth0", "gro", "on"]))?;
+    lab.behind.offload("eth0", "gro on")?;
     let user = format!("\n[[user]]\nname = {USER:?}\npassword = {PASSWORD:?}\npolicy = \"line\"\n");
     let settings = Settings {
         fast_path: true,

@@ -11,6 +11,7 @@ use holdfast_lab::l2tpns::L2tpns;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::next_lns::{self, SECRET};
 use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::topology::Veth;
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
@@ -63,14 +64,8 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
 pub fn from_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let carrier = Namespace::create("carrier")?;
-    lab.lns.ip(&format!(
-        "link add wholesale type veth peer name eth0 netns {}",
-        carrier.name()
-    ))?;
-    lab.lns.ip("link set wholesale master access up")?;
-    carrier.ip(&format!("addr add {CARRIER}/24 dev eth0"))?;
-    carrier.ip("link set eth0 up")?;
-    carrier.ip("link set lo up")?;
+    Veth::create([(&lab.lns, "wholesale"), (&carrier, "eth0")], "")?
+        .up_on_bridge("access", format!("{CARRIER}/24"))?;
     let _radius = Radius::start_in(&carrier, SUBSCRIBER)?;
     let settings = Settings {
         secret: Some(WHOLESALE),

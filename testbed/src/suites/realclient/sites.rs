@@ -15,6 +15,7 @@ use holdfast_lab::l2tpns::L2tpns;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{self, NodeUnderTest};
 use holdfast_lab::server::{Server, Settings};
+use holdfast_lab::topology::Veth;
 use holdfast_lab::{BEHIND_ADDRESS, Lab};
 
 use super::explain;
@@ -164,17 +165,9 @@ struct Far {
 impl Far {
     fn build(lab: &Lab) -> Result<Self> {
         let (place, beyond) = (Namespace::create("far")?, Namespace::create("beyond")?);
-        lab.lns.ip(&format!(
-            "link add far type veth peer name eth0 netns {}",
-            place.name()
-        ))?;
-        lab.lns.ip("link set far master access up")?;
-        place.ip(&format!("addr add {FAR}/24 dev eth0"))?;
-        place.ip("link set eth0 up")?;
-        place.ip(&format!(
-            "link add lan type veth peer name eth0 netns {}",
-            beyond.name()
-        ))?;
+        Veth::create([(&lab.lns, "far"), (&place, "eth0")], "")?
+            .up_on_bridge("access", format!("{FAR}/24"))?;
+        Veth::create([(&place, "lan"), (&beyond, "eth0")], "")?;
         for (network, end, link) in [(&place, 1, "lan"), (&beyond, 2, "eth0")] {
             network.ip(&format!("addr add 10.99.0.{end}/24 dev {link}"))?;
             network.ip(&format!("-6 addr add 2001:db8:99::{end}/64 dev {link} nodad"))?;
@@ -182,18 +175,12 @@ impl Far {
         }
         beyond.ip("route add default via 10.99.0.1")?;
         beyond.ip("-6 route add default via 2001:db8:99::1")?;
-        for path in [
-            "/proc/sys/net/ipv4/ip_forward",
-            "/proc/sys/net/ipv6/conf/all/forwarding",
-        ] {
-            let forward = place.enter(|| std::fs::write(path, "1"))?;
-            forward.map_err(|source| Error::io(path, source))?;
-        }
+        place.sysctl("ipv4/ip_forward", 1)?;
+        place.sysctl("ipv6/conf/all/forwarding", 1)?;
         Ok(Self { place, beyond })
     }
 
     fn start(&self) -> Result<NodeUnderTest> {
-        let launcher = ["ip", "netns", "exec", self.place.name()];
         let settings = node_config::Settings {
             shards: 1,
             tun: "always",
@@ -204,14 +191,11 @@ impl Far {
             sections: "[[user]]\nname = \"us\"\npassword = \"ours\"\n\
                        routes = [\"203.0.113.0/24\", \"2001:db8:ff::/64\"]\n"
                 .to_owned(),
-            launcher: launcher.map(str::to_owned).to_vec(),
+            launcher: self.place.launcher(),
             ..node_config::Settings::default()
         };
-        let failed = |error: &dyn std::fmt::Display| Error::unmet(format!("the far node: {error}"));
-        let mut node = NodeUnderTest::with(&own_program().with_file_name("holdfast"), &settings)
-            .map_err(|error| failed(&error))?;
-        node.daemon.start().map_err(|error| failed(&error))?;
-        Ok(node)
+        NodeUnderTest::start(&own_program().with_file_name("holdfast"), &settings)
+            .map_err(|error| Error::unmet(format!("the far node: {error}")))
     }
 }
 

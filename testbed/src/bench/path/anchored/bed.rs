@@ -10,18 +10,17 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use holdfast::api::TunnelInfo;
-use holdfast_host::command::run;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::membership;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_lab::topology::Veth;
 
-use super::super::bed::{POOL, SINK, offload, sysctl};
+use super::super::bed::{POOL, SINK, quiet_router};
 use super::super::cores::Cores;
 use super::super::counter::Counter;
 use super::super::cpu;
@@ -49,7 +48,6 @@ pub struct Member {
 pub struct Bed {
     pub members: Vec<Member>,
     pub outside: Namespace,
-    program: PathBuf,
     _certificates: tempfile::TempDir,
 }
 
@@ -61,20 +59,12 @@ impl Bed {
 
     /// `users` has the `[[user]]` sections and any further ones.
     pub fn of(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
-        let create = |name: &str| -> Result<Namespace> {
-            let namespace = Namespace::create(name)?;
-            namespace.enter(sysctl)??;
-            Ok(namespace)
-        };
-        let (outside, has_mesh) = (create("out")?, count == 2);
+        let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
-            .map(|id| create(&format!("m{id}")))
-            .collect::<Result<Vec<_>>>()?;
+            .map(|id| quiet_router(&format!("m{id}")))
+            .collect::<holdfast_host::Result<Vec<_>>>()?;
         if let [first, second] = &namespaces[..] {
-            first.ip(&format!(
-                "link add mesh type veth peer name mesh netns {}",
-                second.name()
-            ))?;
+            Veth::create([(first, "mesh"), (second, "mesh")], "")?;
         }
         for address in [LAC, CORE] {
             outside.ip(&format!("addr add {address}/32 dev lo"))?;
@@ -94,22 +84,11 @@ impl Bed {
         for (id, namespace) in (1..).zip(namespaces) {
             connect(id, &namespace, &outside)?;
             if has_mesh {
-                namespace.ip(&format!("addr add {}/24 dev mesh", address(id)))?;
-                namespace.ip("link set mesh up")?;
+                namespace.bring_up("mesh", format!("{}/24", address(id)))?;
             } else {
                 // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
-                offload(&outside, &format!("m{id}"), "tx off tso off gso off gro on")?;
-                outside.enter(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1"))??;
+                outside.offload(&format!("m{id}"), "tx off tso off gso off gro on")?;
             }
-            let launcher = [
-                "ip",
-                "netns",
-                "exec",
-                namespace.name(),
-                "taskset",
-                "-c",
-                &cores.server_list(),
-            ];
             let settings = Settings {
                 id: u64::from(id),
                 shards: 1,
@@ -124,7 +103,7 @@ impl Bed {
                 listen: Some(LNS.into()),
                 lac: lac::PROFILES,
                 sections: users.clone() + SECTIONS + &sections[&id],
-                launcher: launcher.map(String::from).to_vec(),
+                launcher: namespace.pinned_launcher(&cores.server_list()),
                 ..Settings::default()
             };
             let mut node = NodeUnderTest::with(program, &settings)?;
@@ -143,7 +122,6 @@ impl Bed {
         let bed = Self {
             members,
             outside,
-            program: program.to_owned(),
             _certificates: certificates,
         };
         bed.route_to(&bed.members[0])?;
@@ -177,10 +155,7 @@ impl Bed {
     /// The owner of the tunnel of the LAC with this host name, and the other member.
     pub fn owner_and_other(&self, lac: &str) -> Result<[&Member; 2]> {
         let (first, second) = (&self.members[0], &self.members[1]);
-        let mut command = Command::new(&self.program);
-        let text = run(command
-            .args(["tunnels", "--json", "--socket"])
-            .arg(first.node.socket()))?;
+        let text = first.node.ask(&["tunnels", "--json"])?;
         let tunnels: Vec<TunnelInfo> = serde_json::from_str(&text)?;
         let tunnel = tunnels.iter().find(|tunnel| tunnel.host_name == lac);
         let owner = tunnel
@@ -210,19 +185,9 @@ impl Member {
 }
 
 fn connect(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
-    for settings in [
-        format!(
-            "link add access mtu 1600 type veth peer name m{id} mtu 1600 netns {}",
-            outside.name()
-        ),
-        format!("addr add {}/32 dev lo", LNS.ip()),
-        format!("addr add 10.72.{id}.1/24 dev access"),
-        "link set access up".into(),
-        format!("route add default via 10.72.{id}.2"),
-    ] {
-        member.ip(&settings)?;
-    }
-    outside.ip(&format!("addr add 10.72.{id}.2/24 dev m{id}"))?;
-    outside.ip(&format!("link set m{id} up"))?;
+    Veth::create([(member, "access"), (outside, &format!("m{id}"))], "mtu 1600")?
+        .up([1, 2].map(|host| format!("10.72.{id}.{host}/24")))?;
+    member.ip(&format!("addr add {}/32 dev lo", LNS.ip()))?;
+    member.ip(&format!("route add default via 10.72.{id}.2"))?;
     Ok(())
 }

@@ -11,11 +11,9 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::membership;
@@ -24,9 +22,10 @@ use holdfast_lab::ethernet::{Port, frame, start_qemu};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::process::ProcessGroup;
+use holdfast_lab::topology::Veth;
 use serde::Serialize;
 
-use super::super::bed::{offload, sysctl};
+use super::super::bed::quiet_router;
 use super::super::cores::Cores;
 use super::super::counter::Counter;
 use super::super::wheel::Threads;
@@ -75,8 +74,7 @@ impl Server {
 impl Bed {
     pub fn build(program: &Path, server: Server, cores: &Cores) -> Result<Self> {
         let create = |name: &str, address| -> Result<Namespace> {
-            let namespace = Namespace::create(&format!("{name}{}", server as u8))?;
-            namespace.enter(sysctl)??;
+            let namespace = quiet_router(&format!("{name}{}", server as u8))?;
             namespace.ip(&format!("addr add {address}/32 dev lo"))?;
             Ok(namespace)
         };
@@ -187,7 +185,7 @@ impl Bed {
         let counters: String = self
             .nodes
             .iter()
-            .filter_map(|node| self.ask(node, "status --counters").ok())
+            .filter_map(|node| node.ask(&["status", "--counters"]).ok())
             .collect();
         let has_dropped =
             |line: &&str| line.contains("drops_total") && !line.split_whitespace().any(|word| word == "0");
@@ -198,20 +196,13 @@ impl Bed {
             .join("\n")
     }
 
-    fn ask(&self, node: &NodeUnderTest, command: &str) -> holdfast_host::Result<String> {
-        run(Command::new(&self.program)
-            .args(command.split(' '))
-            .arg("--socket")
-            .arg(node.socket()))
-    }
-
     /// Waits until a command prints `text` on one of the nodes. QEMU is no node.
     fn expect(&self, node: usize, command: &str, text: &str) -> Result<()> {
         let Some(node) = self.nodes.get(node) else {
             return Ok(());
         };
         Ok(retry(|| {
-            let said = self.ask(node, command)?;
+            let said = node.ask(&[command])?;
             expect_that(said.contains(text), || said.clone())
         })?)
     }
@@ -224,15 +215,6 @@ impl Bed {
         base: Settings,
         cores: &[usize],
     ) -> Result<NodeUnderTest> {
-        let launcher = [
-            "ip",
-            "netns",
-            "exec",
-            namespace.name(),
-            "taskset",
-            "-c",
-            &cores[0].to_string(),
-        ];
         let wire = format!(
             "[[pseudowire]]\nname = 'w'\ntrunk = 'trunk'\nsignalling = 'static'\npeer = '{other}'\nsend_session_id = 1\nreceive_session_id = 1\n"
         );
@@ -242,7 +224,7 @@ impl Bed {
             tun_lines: format!("fast_path = {fast_path}\nlinger = 0\n"),
             listen: Some(SocketAddr::from((own, 1701))),
             sections: wire + &base.sections,
-            launcher: launcher.map(String::from).to_vec(),
+            launcher: namespace.pinned_launcher(&cores[0].to_string()),
             ..base
         };
         let mut node = NodeUnderTest::with(&self.program, &settings)?;
@@ -303,18 +285,13 @@ fn pid(group: &ProcessGroup) -> u32 {
 fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<Threads> {
     let (mut near, mut far) = (Vec::new(), vec![(peer, "trunk")]);
     let cable = |ends: [&Namespace; 2], name: &str, mtu: u16, net: Option<usize>| -> Result<()> {
-        ends[0].ip(&format!(
-            "link add {name} mtu {mtu} type veth peer name {name} mtu {mtu} netns {}",
-            ends[1].name()
-        ))?;
-        for (host, end) in (1..).zip(ends) {
-            net.map(|net| end.ip(&format!("addr add 10.72.{net}.{host}/24 dev {name}")))
-                .transpose()?;
-            end.ip(&format!("link set {name} up"))?;
-            // Without TSO at the sender, a veth hands every frame to the receiving thread.
-            offload(end, name, "gro on tso off rxvlan off rx-vlan-stag-hw-parse off")?;
-        }
-        Ok(())
+        let veth = Veth::create(ends.map(|end| (end, name)), &format!("mtu {mtu}"))?;
+        match net {
+            Some(net) => veth.up([1, 2].map(|host| format!("10.72.{net}.{host}/24")))?,
+            None => veth.set("up")?,
+        };
+        // Without TSO at the sender, a veth hands every frame to the receiving thread.
+        Ok(veth.offload("gro on tso off rxvlan off rx-vlan-stag-hw-parse off")?)
     };
     cable([&hosts[0], peer], "trunk", 1500, None)?;
     near.push((&hosts[0], "trunk"));

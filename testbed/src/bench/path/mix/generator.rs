@@ -12,7 +12,7 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::time::ClockId;
 
-use super::super::bed::{Bed, offload};
+use super::super::bed::Bed;
 use super::super::cores::Cores;
 use super::super::wheel::Threads;
 use super::Result;
@@ -53,7 +53,7 @@ pub fn prepare(bed: &Bed, cores: &Cores) -> Result<()> {
     ] {
         bed.lac.ip(&command)?;
     }
-    offload(&bed.lac, LOOP_IN, "gro on")?;
+    bed.lac.offload(LOOP_IN, "gro on")?;
     Threads::of(&[], &[(&bed.lac, LOOP_IN)], cores)?;
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use std::{fmt, fs, thread};
+use std::{fmt, thread};
 
 use holdfast_host::command::run;
 use holdfast_lab::node_config::Settings;
@@ -22,7 +22,7 @@ use tun_rs::DeviceBuilder;
 
 use self::calls::Calls;
 use self::line::Line;
-use super::bed::{Bed, PROBED, offload};
+use super::bed::{Bed, PROBED};
 use super::cell::Direction;
 use super::cores::{self, Cores};
 use super::packet::data_header;
@@ -154,7 +154,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
     let (Case { shaper, rate, .. }, bed, folder) = (cases[0], Bed::build(1)?, tempfile::tempdir()?);
     // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
     for namespace in [&bed.lac, &bed.core] {
-        offload(namespace, "eth0", "tx off tso off gso off gro on")?;
+        namespace.offload("eth0", "tx off tso off gso off gro on")?;
     }
     let settings = Settings {
         shards: 1,
@@ -234,8 +234,8 @@ fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec
 fn measure(bed: &Bed, calls: &Calls, case: &Case) -> Result<Row> {
     // Otherwise TCP would start with what it learned in the previous case.
     for namespace in [&bed.lac, &bed.core] {
-        namespace.enter(|| fs::write("/proc/sys/net/ipv4/tcp_no_metrics_save", "1"))??;
-        namespace.enter(|| fs::write("/proc/sys/net/ipv4/tcp_ecn", u8::from(case.has_ecn).to_string()))??;
+        namespace.sysctl("ipv4/tcp_no_metrics_save", 1)?;
+        namespace.sysctl("ipv4/tcp_ecn", case.has_ecn.into())?;
     }
     // The transfer shares a core with the line and the calls, whose timing it must not disturb.
     let mut server = bed.core.command("nice");
