@@ -10,13 +10,18 @@
 //! BIRD with BFD on the routers and beside each node; both routers spread over all nodes that announce (ECMP). The routers may run
 //! FRR instead, and need not be joined ([`Routers`]).
 
+mod foreign_node;
+mod network;
+mod routers;
+
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use self::foreign_node::Outside;
+use self::network::{connect, host, join, prepare_ipv6};
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe, radius};
 use super::lines::{self, FarEnd};
@@ -30,8 +35,6 @@ use crate::freeradius::FreeRadius;
 use crate::load_generator::Plan;
 use crate::namespace::Namespace;
 use crate::node_config::{self, NodeUnderTest};
-use crate::process::ProcessGroup;
-use crate::topology::Veth;
 
 /// The address that LACs see.
 pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -46,8 +49,6 @@ pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
 pub const LACS: u16 = 10;
 /// The highest node ID that has a certificate.
 pub const LAST_NODE: u8 = 9;
-/// The number, on the network between the nodes, of the place for strangers.
-const STRANGERS_ADDRESS: u8 = 250;
 /// How long the routers may take to see what they are to see.
 const ROUTES_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
@@ -110,15 +111,6 @@ pub struct Bed {
     /// The sections of each node that has a certificate, with all of them as members.
     sections: BTreeMap<u8, String>,
     folder: Folder,
-}
-
-/// Where strangers are.
-#[derive(Debug)]
-struct Outside {
-    stranger: Option<ProcessGroup>,
-    /// How many there were.
-    serial: u32,
-    namespace: Namespace,
 }
 
 /// A folder that goes with its owner.
@@ -291,66 +283,6 @@ impl Bed {
         self.node(id)?.spawn()
     }
 
-    /// A namespace with its links for one more node, and the node, not started.
-    fn add_node(&mut self, id: u8, sections: &str, witness: bool) -> Result<()> {
-        let namespace = host(&format!("n{id}"))?;
-        for (router, number) in self.routers.iter().zip(1..) {
-            let far = format!("10.{number}.{id}.1/24");
-            let near = format!("10.{number}.{id}.2/24");
-            link(
-                [
-                    (&router.namespace, &format!("n{id}")),
-                    (&namespace, &format!("r{number}")),
-                ],
-                [&far, &near],
-            )?;
-            if let Some(recorder) = &self.recorder {
-                recorder.capture(&router.namespace, id)?;
-            }
-        }
-        if self.common.ipv6 {
-            namespace.sysctl("ipv6/conf/all/forwarding", 1)?;
-            let (far, near) = (router6(id), format!("fd00:2:{id}::2"));
-            let router = &self.router(2).namespace;
-            router.ip(&format!("-6 addr add {far}/64 dev n{id} nodad"))?;
-            namespace.ip(&format!("-6 addr add {near}/64 dev r2 nodad"))?;
-        }
-        self.mesh.connect(id, &namespace)?;
-        let node = Node::new(id, namespace, &self.common, sections, witness)?;
-        self.nodes.insert(id, node);
-        Ok(())
-    }
-
-    /// Joins the nodes by links of their own. The [`Mesh`] copies each packet in user space, which would distort a benchmark.
-    pub fn bypass_mesh(&self) -> Result<()> {
-        for (a, left) in &self.nodes {
-            for (b, right) in self.nodes.range(a + 1..) {
-                let [near, far] =
-                    [a, b].map(|id| format!("{} peer {}", mesh::address(*id), mesh::address(a + b - id)));
-                link(
-                    [
-                        (&left.namespace, &format!("m{b}")),
-                        (&right.namespace, &format!("m{a}")),
-                    ],
-                    [&near, &far],
-                )?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Takes a node, dead or alive, and its links away.
-    pub fn remove_node(&mut self, id: u8) -> Result<()> {
-        for router in &self.routers {
-            router.namespace.ip(&format!("link del n{id}"))?;
-        }
-        self.mesh.disconnect(id);
-        self.faults.remove(id);
-        let node = self.nodes.remove(&id);
-        node.map(drop)
-            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
-    }
-
     /// What the LACs of the lab are to do: ten of them, each with an address of its own.
     pub fn plan(&self) -> Plan {
         let (user, password) = match self.radius {
@@ -427,13 +359,6 @@ impl Bed {
         &self.folder.0
     }
 
-    /// Adds or deletes (`verb`) a static route that sends the traffic of all LACs to this node.
-    pub fn route_lacs_to(&self, verb: &str, node: u8) -> Result<()> {
-        self.faults.set_pinned((verb == "add").then_some(node));
-        let route = format!("route {verb} {ANYCAST}/32 via 10.1.{node}.2 metric 1");
-        Ok(self.routers[0].namespace.ip(&route).map(drop)?)
-    }
-
     /// The options that pppd needs on this bed.
     pub fn client_options(&self) -> &'static [&'static str] {
         if self.common.mppe { mppe::OPTIONS } else { &[] }
@@ -482,44 +407,6 @@ impl Bed {
         Err(first.unwrap_or_else(|| Error::Unmet("no node runs".into())))
     }
 
-    /// The nodes that run and are to announce.
-    fn announcing(&self) -> usize {
-        let runs = |node: &&Node| node.pid().is_some() && !node.witness;
-        self.nodes.values().filter(runs).count()
-    }
-
-    /// The router towards the LACs (1) or towards the core (2).
-    pub fn router(&self, number: u8) -> &Router {
-        &self.routers[usize::from(number - 1)]
-    }
-
-    /// To which nodes the router towards the core sends what is for `prefix`.
-    pub fn nodes_for(&self, prefix: &str) -> Result<Vec<u8>> {
-        self.router(2).nodes_for(prefix)
-    }
-
-    /// Waits until both routers send to every node that runs.
-    pub fn wait_routes(&mut self) -> Result<()> {
-        let wanted = self.announcing();
-        let deadline = Instant::now() + ROUTES_LIMIT;
-        loop {
-            let seen = [
-                self.router(1).nodes_for(&ANYCAST.to_string())?,
-                self.router(2).nodes_for(POOL)?,
-            ];
-            if seen.iter().all(|nodes| nodes.len() == wanted) {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                let neighbours = self.routers.each_mut().map(Router::neighbours).concat();
-                return Err(Error::Unmet(format!(
-                    "the routers send to the nodes {seen:?}, not to {wanted}\n{neighbours}"
-                )));
-            }
-            std::thread::sleep(POLL);
-        }
-    }
-
     /// All links are up again, and no node is frozen or has an ailment.
     pub fn heal(&mut self) -> Result<()> {
         self.mesh.heal();
@@ -541,158 +428,9 @@ impl Bed {
         }
         Ok(())
     }
-
-    /// A router loses power: all its links to nodes go down, and what it knew is gone.
-    pub fn kill_router(&mut self, number: u8) -> Result<()> {
-        let router = &mut self.routers[usize::from(number - 1)];
-        self.nodes
-            .keys()
-            .try_for_each(|node| router.set_link(*node, false))?;
-        router.kill();
-        Ok(())
-    }
-
-    /// It is back.
-    pub fn resume_router(&mut self, number: u8) -> Result<()> {
-        let router = &mut self.routers[usize::from(number - 1)];
-        router.resume()?;
-        self.nodes
-            .keys()
-            .try_for_each(|node| router.set_link(*node, true))
-    }
-
-    /// Takes the link between the two routers down, or up again, where there is one.
-    pub fn set_link_of_routers(&self, up: bool) -> Result<()> {
-        let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
-        match (self.apart, up) {
-            (true, _) => {}
-            (false, true) => {
-                r1.ip("link set r2 up")?;
-                r1.ip("route replace default via 10.30.0.2")?;
-                r2.ip("route replace 10.10.0.0/16 via 10.30.0.1")?;
-            }
-            (false, false) => {
-                r1.ip("link set r2 down")?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Starts a node of another cluster that says it is `number`, and that takes our nodes for the other members of its own.
-    ///
-    /// Returns the folder of that cluster's certificates.
-    pub fn invite_stranger(&mut self, number: u8) -> Result<PathBuf> {
-        let common = self.common.clone();
-        let mut members: BTreeMap<u8, Ipv4Addr> =
-            self.nodes.keys().map(|id| (*id, mesh::address(*id))).collect();
-        members.insert(number, mesh::address(STRANGERS_ADDRESS));
-        let outside = self.outside()?;
-        outside.serial += 1;
-        let name = format!("strangers{}", outside.serial);
-        let folder = common.folder.join(&name);
-        let sections = membership::sections(&common.program, &folder, &members, &[])?;
-        let config = folder.join("holdfast.toml");
-        let settings = node_config::Settings {
-            id: u64::from(number),
-            sections: sections[&number].clone(),
-            ..node_config::Settings::default()
-        };
-        let address = (Ipv4Addr::LOCALHOST, 1701).into();
-        node_config::write(
-            &config,
-            &node_config::config(&folder, &folder.join("data"), address, &settings),
-        )?;
-        let log = File::create(folder.join("log"))?;
-        let mut command = outside.namespace.command(&common.program);
-        command
-            .args(["run", "--config"])
-            .arg(&config)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        outside.stranger = Some(ProcessGroup::spawn(&mut command)?);
-        Ok(folder)
-    }
-
-    pub fn dismiss_stranger(&mut self) {
-        if let Some(outside) = &mut self.outside {
-            outside.stranger = None;
-        }
-    }
-
-    /// Does something where a stranger would be.
-    pub fn beside(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
-        Ok(self.outside()?.namespace.enter(work)??)
-    }
-
-    fn outside(&mut self) -> Result<&mut Outside> {
-        if self.outside.is_none() {
-            let namespace = host("outside")?;
-            self.mesh.connect(STRANGERS_ADDRESS, &namespace)?;
-            self.outside = Some(Outside {
-                stranger: None,
-                serial: 0,
-                namespace,
-            });
-        }
-        Ok(self.outside.as_mut().expect("just made"))
-    }
-
-    /// Takes the link between a router (1 or 2) and a node down, or up again.
-    pub fn set_router_link(&self, router: u8, node: u8, up: bool) -> Result<()> {
-        self.router(router).set_link(node, up)
-    }
 }
 
 /// Router 2's address towards a node.
 pub fn router6(node: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd00, 2, node.into(), 0, 0, 0, 0, 1)
-}
-
-/// The LACs and the core with their routers.
-fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Namespace) -> Result<()> {
-    link([(lac, "r1"), (r1, "lac")], ["10.10.0.2/24", "10.10.0.1/24"])?;
-    link(
-        [(core, "r2"), (r2, "core")],
-        [&format!("{CORE}/24"), "10.20.0.1/24"],
-    )?;
-    lac.ip("route add local 10.10.1.0/24 dev lo")?;
-    lac.ip("route add default via 10.10.0.1")?;
-    r1.ip("route add 10.10.0.0/16 via 10.10.0.2")?;
-    core.ip("route add default via 10.20.0.1")?;
-    // Flows of a LAC by their ports, flows to a subscriber by his address.
-    r1.sysctl("ipv4/fib_multipath_hash_policy", 1)?;
-    Ok(r2.sysctl("ipv4/fib_multipath_hash_policy", 0)?)
-}
-
-/// Each router knows the other's side through it.
-fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
-    link([(r1, "r2"), (r2, "r1")], ["10.30.0.1/24", "10.30.0.2/24"])?;
-    r1.ip("route add default via 10.30.0.2")?;
-    r2.ip("route add 10.10.0.0/16 via 10.30.0.1")?;
-    Ok(())
-}
-
-/// IPv6 between the core and its router; the nodes' links follow with the nodes.
-fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
-    router.sysctl("ipv6/conf/all/forwarding", 1)?;
-    router.ip("-6 addr add fd00:20::1/64 dev core nodad")?;
-    core.ip(&format!("-6 addr add {CORE6}/64 dev r2 nodad"))?;
-    core.ip("-6 route add default via fd00:20::1")?;
-    Ok(())
-}
-
-/// A namespace that forwards.
-fn host(role: &str) -> Result<Namespace> {
-    let namespace = Namespace::create_router(role)?;
-    for scope in ["all", "default"] {
-        namespace.sysctl(&format!("ipv4/conf/{scope}/ignore_routes_with_linkdown"), 1)?;
-    }
-    Ok(namespace)
-}
-
-/// A cable between two namespaces.
-fn link(ends: [(&Namespace, &str); 2], addresses: [&str; 2]) -> Result<()> {
-    // As a network card it takes what a program at the other end sends, so the nodes have their fast path.
-    Ok(Veth::create(ends, "")?.up(addresses)?.offload("gro on")?)
 }

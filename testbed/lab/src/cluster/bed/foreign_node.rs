@@ -1,0 +1,89 @@
+//! A host on the cluster network that is not a member, and a node of another cluster on it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use super::Bed;
+use super::network::host;
+use crate::cluster::error::Result;
+use crate::cluster::{membership, mesh};
+use crate::namespace::Namespace;
+use crate::node_config;
+use crate::process::ProcessGroup;
+
+/// The number, on the network between the nodes, of the place for strangers.
+const STRANGERS_ADDRESS: u8 = 250;
+
+/// Where strangers are.
+#[derive(Debug)]
+pub(super) struct Outside {
+    stranger: Option<ProcessGroup>,
+    /// How many there were.
+    serial: u32,
+    namespace: Namespace,
+}
+
+impl Bed {
+    /// Starts a node of another cluster that says it is `number`, and that takes our nodes for the other members of its own.
+    ///
+    /// Returns the folder of that cluster's certificates.
+    pub fn invite_stranger(&mut self, number: u8) -> Result<PathBuf> {
+        let common = self.common.clone();
+        let mut members: BTreeMap<u8, Ipv4Addr> =
+            self.nodes.keys().map(|id| (*id, mesh::address(*id))).collect();
+        members.insert(number, mesh::address(STRANGERS_ADDRESS));
+        let outside = self.outside()?;
+        outside.serial += 1;
+        let name = format!("strangers{}", outside.serial);
+        let folder = common.folder.join(&name);
+        let sections = membership::sections(&common.program, &folder, &members, &[])?;
+        let config = folder.join("holdfast.toml");
+        let settings = node_config::Settings {
+            id: u64::from(number),
+            sections: sections[&number].clone(),
+            ..node_config::Settings::default()
+        };
+        let address = (Ipv4Addr::LOCALHOST, 1701).into();
+        node_config::write(
+            &config,
+            &node_config::config(&folder, &folder.join("data"), address, &settings),
+        )?;
+        let log = File::create(folder.join("log"))?;
+        let mut command = outside.namespace.command(&common.program);
+        command
+            .args(["run", "--config"])
+            .arg(&config)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        outside.stranger = Some(ProcessGroup::spawn(&mut command)?);
+        Ok(folder)
+    }
+
+    pub fn dismiss_stranger(&mut self) {
+        if let Some(outside) = &mut self.outside {
+            outside.stranger = None;
+        }
+    }
+
+    /// Does something where a stranger would be.
+    pub fn beside(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
+        Ok(self.outside()?.namespace.enter(work)??)
+    }
+
+    fn outside(&mut self) -> Result<&mut Outside> {
+        if self.outside.is_none() {
+            let namespace = host("outside")?;
+            self.mesh.connect(STRANGERS_ADDRESS, &namespace)?;
+            self.outside = Some(Outside {
+                stranger: None,
+                serial: 0,
+                namespace,
+            });
+        }
+        Ok(self.outside.as_mut().expect("just made"))
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads the routers' routes, and fails and restores routers and their links.
+
+use std::time::Instant;
+
+use super::{ANYCAST, Bed, POLL, POOL, ROUTES_LIMIT};
+use crate::cluster::error::{Error, Result};
+use crate::cluster::node::Node;
+use crate::cluster::router::Router;
+
+impl Bed {
+    /// The router towards the LACs (1) or towards the core (2).
+    pub fn router(&self, number: u8) -> &Router {
+        &self.routers[usize::from(number - 1)]
+    }
+
+    /// To which nodes the router towards the core sends what is for `prefix`.
+    pub fn nodes_for(&self, prefix: &str) -> Result<Vec<u8>> {
+        self.router(2).nodes_for(prefix)
+    }
+
+    /// Waits until both routers send to every node that runs.
+    pub fn wait_routes(&mut self) -> Result<()> {
+        let wanted = self.announcing();
+        let deadline = Instant::now() + ROUTES_LIMIT;
+        loop {
+            let seen = [
+                self.router(1).nodes_for(&ANYCAST.to_string())?,
+                self.router(2).nodes_for(POOL)?,
+            ];
+            if seen.iter().all(|nodes| nodes.len() == wanted) {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                let neighbours = self.routers.each_mut().map(Router::neighbours).concat();
+                return Err(Error::Unmet(format!(
+                    "the routers send to the nodes {seen:?}, not to {wanted}\n{neighbours}"
+                )));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// The nodes that run and are to announce.
+    fn announcing(&self) -> usize {
+        let runs = |node: &&Node| node.pid().is_some() && !node.witness;
+        self.nodes.values().filter(runs).count()
+    }
+
+    /// Adds or deletes (`verb`) a static route that sends the traffic of all LACs to this node.
+    pub fn route_lacs_to(&self, verb: &str, node: u8) -> Result<()> {
+        self.faults.set_pinned((verb == "add").then_some(node));
+        let route = format!("route {verb} {ANYCAST}/32 via 10.1.{node}.2 metric 1");
+        Ok(self.routers[0].namespace.ip(&route).map(drop)?)
+    }
+
+    /// A router loses power: all its links to nodes go down, and what it knew is gone.
+    pub fn kill_router(&mut self, number: u8) -> Result<()> {
+        let router = &mut self.routers[usize::from(number - 1)];
+        self.nodes
+            .keys()
+            .try_for_each(|node| router.set_link(*node, false))?;
+        router.kill();
+        Ok(())
+    }
+
+    /// It is back.
+    pub fn resume_router(&mut self, number: u8) -> Result<()> {
+        let router = &mut self.routers[usize::from(number - 1)];
+        router.resume()?;
+        self.nodes
+            .keys()
+            .try_for_each(|node| router.set_link(*node, true))
+    }
+
+    /// Takes the link between the two routers down, or up again, where there is one.
+    pub fn set_link_of_routers(&self, up: bool) -> Result<()> {
+        let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
+        match (self.apart, up) {
+            (true, _) => {}
+            (false, true) => {
+                r1.ip("link set r2 up")?;
+                r1.ip("route replace default via 10.30.0.2")?;
+                r2.ip("route replace 10.10.0.0/16 via 10.30.0.1")?;
+            }
+            (false, false) => {
+                r1.ip("link set r2 down")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the link between a router (1 or 2) and a node down, or up again.
+    pub fn set_router_link(&self, router: u8, node: u8, up: bool) -> Result<()> {
+        self.router(router).set_link(node, up)
+    }
+}
