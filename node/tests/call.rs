@@ -2,9 +2,6 @@
 //!
 //! Without a TUN interface, so that it needs no privileges.
 
-#[path = "process_common/mod.rs"]
-mod process;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -12,8 +9,8 @@ use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 use holdfast_host::port::unused_port;
+use holdfast_host::process::{PATIENCE, Process};
 use nix::sys::signal::Signal;
-use process::{Daemon, PATIENCE};
 use serde_json::Value;
 
 const PASSWORD: &str = "demo";
@@ -22,7 +19,7 @@ const PASSWORD: &str = "demo";
 struct Lns {
     folder: tempfile::TempDir,
     port: u16,
-    _daemon: Daemon,
+    _daemon: Process,
 }
 
 fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
@@ -40,7 +37,7 @@ fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
 impl Lns {
     /// `args` start it, with `socket` as the operator's.
     fn start(folder: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
-        let daemon = Daemon::spawn(command(&folder, args).stdout(Stdio::null()).stderr(Stdio::null()));
+        let daemon = Process::start(command(&folder, args).stdout(Stdio::null()).stderr(Stdio::null()));
         let lns = Self {
             _daemon: daemon,
             folder,
@@ -197,11 +194,11 @@ fn a_tunnel_secret_must_be_the_right_one() {
 fn a_call_that_is_stopped_hangs_up() {
     let lns = Lns::dev();
     let mut command = lns.call(PASSWORD, "", &["--ping", "198.51.100.1"]);
-    let mut call = Daemon::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let lines = BufReader::new(call.0.child.stdout.take().expect("piped")).lines();
+    let mut call = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let lines = BufReader::new(call.child.stdout.take().expect("piped")).lines();
     let mut lines = lines.map(|line| line.expect("text"));
     assert!(lines.any(|line| line.starts_with("address")), "it comes in");
-    let mut complaints = call.0.child.stderr.take().expect("piped");
+    let mut complaints = call.child.stderr.take().expect("piped");
     assert_eq!(call.stop(Signal::SIGTERM), Some(1));
     let mut said = String::new();
     complaints.read_to_string(&mut said).expect("text");

@@ -2,9 +2,6 @@
 //!
 //! Without a TUN interface, so that it needs no privileges.
 
-#[path = "process_common/mod.rs"]
-mod process;
-
 use std::fs;
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
@@ -13,8 +10,8 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use holdfast_host::port::unused_port;
+use holdfast_host::process::{PATIENCE, Process};
 use nix::sys::signal::Signal;
-use process::{Daemon, PATIENCE};
 use serde_json::Value;
 
 /// How long the daemon is made to stand still: well over the 200 ms that it takes for a stall.
@@ -68,10 +65,10 @@ impl Site {
         self.command(args).output().expect("the program runs")
     }
 
-    fn start(&self) -> Daemon {
+    fn start(&self) -> Process {
         let mut command = self.command(&["run", "--config", "h.toml"]);
         let log = fs::File::create(self.path("log")).expect("a log");
-        let daemon = Daemon::spawn(command.stdout(Stdio::null()).stderr(log));
+        let daemon = Process::start(command.stdout(Stdio::null()).stderr(log));
         until("it answers", || {
             self.holdfast(&["status", "--config", "h.toml"]).status.success()
         });
@@ -170,7 +167,7 @@ fn reload_says_what_changed_and_survives_a_mistake() {
 
     site.configure("h", "");
     let before = site.counter("reloads_total");
-    daemon.signal(Signal::SIGHUP);
+    daemon.signal(Signal::SIGHUP).unwrap();
     until("SIGHUP reloads", || site.counter("reloads_total") > before);
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
 }
@@ -288,10 +285,10 @@ fn what_waited_through_a_stall_is_thrown_away_and_counted() {
         assert!(sent.is_ok(), "{sent:?}");
     };
     let before = site.drops("backlog");
-    daemon.0.freeze(PATIENCE).expect("it stands still");
+    daemon.freeze(PATIENCE).expect("it stands still");
     (0..DATAGRAMS).for_each(|_| send());
     std::thread::sleep(STALL);
-    daemon.signal(Signal::SIGCONT);
+    daemon.signal(Signal::SIGCONT).unwrap();
     until("the backlog is gone", || {
         site.drops("backlog") == before + DATAGRAMS
     });

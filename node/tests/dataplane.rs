@@ -1,13 +1,12 @@
 //! The packet threads over loopback sockets, without a TUN: what needs no privilege.
 
-mod dataplane_common;
+mod packet_harness;
 
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dataplane_common::*;
 use holdfast::dataplane::mppe::{Chain, Checkpoint};
 use holdfast::dataplane::sequence::{BLOCK, SendSequence};
 use holdfast::dataplane::{DropReason, SessionShared, TableUpdate};
@@ -18,6 +17,7 @@ use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv6RecvTClass};
+use packet_harness::*;
 
 const SHARDS: usize = 4;
 

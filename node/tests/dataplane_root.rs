@@ -1,6 +1,6 @@
 //! The packet threads with a TUN device, each test in a network namespace of its own. Needs root.
 
-mod dataplane_common;
+mod packet_harness;
 #[path = "dataplane_root/uplink.rs"]
 mod uplink;
 
@@ -11,7 +11,6 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dataplane_common::*;
 use etherparse::{PacketBuilder, TcpOptionElement};
 use holdfast::dataplane::{DropReason, TableUpdate};
 use holdfast::io::{Tun, TunConfig, TunError};
@@ -21,6 +20,7 @@ use nix::sys::socket::sockopt::{IpRecvTos, Ipv4Tos};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, sendto, setsockopt,
 };
+use packet_harness::*;
 use socket2::{Domain, Protocol, Socket, Type};
 
 const SHARDS: usize = 4;

@@ -1,7 +1,7 @@
 //! Large packets from the kernel, and bursts to the LACs: what arrives there is what single packets would have been. Each test
 //! in a network namespace of its own. Needs root.
 
-mod dataplane_common;
+mod packet_harness;
 
 use std::collections::BTreeMap;
 use std::io::{IoSlice, Read, Write};
@@ -11,13 +11,13 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dataplane_common::*;
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TcpOptionElement, TransportSlice};
 use holdfast::dataplane::sequence::SendSequence;
 use holdfast::dataplane::{DropReason, SessionShared, TableUpdate};
 use holdfast::io::{Tun, TunConfig};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
+use packet_harness::*;
 
 const TUNNEL: u16 = 0x0103;
 const SUBSCRIBER: [u8; 4] = [10, 77, 0, 5];

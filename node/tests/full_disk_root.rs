@@ -1,7 +1,5 @@
 //! A node whose disk is full hands over to the others, with real processes and a small file system of their own. Needs root.
 
-#[path = "process_common/mod.rs"]
-mod process;
 #[allow(dead_code, reason = "the tests of the cluster use all of it")]
 #[path = "cluster/site.rs"]
 mod site;

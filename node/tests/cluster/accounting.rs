@@ -1,9 +1,9 @@
 //! Accounting of a real cluster against a server that is scripted: what it hears, whoever dies.
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
 use crate::data::{Line, l2tp};
-use crate::process::Daemon;
 use crate::radius::{Heard, INTERIM, OFF, ON, SECRET, START, STOP, Server};
 use crate::site::{POOL, Site};
 
@@ -25,7 +25,7 @@ pub fn radius(server: &Server) -> String {
     )
 }
 
-fn start(site: &Site) -> (Server, Vec<Daemon>) {
+fn start(site: &Site) -> (Server, Vec<Process>) {
     let server = Server::start(&site.address(0));
     for node in 1..=3 {
         site.configure(node, &[1, 2, 3], POOL, &radius(&server));
@@ -149,7 +149,7 @@ fn an_owner_that_is_killed_amid_an_interim_leaves_counters_that_do_not_fall() {
 fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
     let site = Site::new();
     let (server, daemons) = start(&site);
-    let Ok([one, two, three]) = <[Daemon; 3]>::try_from(daemons) else {
+    let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else {
         panic!("three")
     };
     let mut line = Line::dial(&site, 1, false);
@@ -159,10 +159,10 @@ fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
         let output = site.holdfast(&["shutdown", "--disconnect", "--config", &file]);
         assert!(output.status.success(), "{output:?}");
     };
-    let mut until_ended = |mut daemon: Daemon| {
+    let mut until_ended = |mut daemon: Process| {
         site.until("it ends", || {
             line.turn();
-            daemon.0.status().is_some()
+            daemon.status().is_some()
         });
     };
     disconnect(3);

@@ -2,11 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_host::process::Process;
 use holdfast_protocol::{CallEnd, SessionId};
 use nix::sys::signal::Signal;
 
 use crate::caller::Caller;
-use crate::site::{Daemon, Site, stop_all, text};
+use crate::site::{Site, stop_all, text};
 
 /// The user of call 1 of a LAC's tunnel 1.
 const FIRST: &str = "[[user]]\nname = \"257\"\npassword = \"pw\"\n";
@@ -119,7 +120,7 @@ fn s_153_an_address_that_is_in_use_is_kept_or_taken_over_as_the_policy_says() {
 #[test]
 fn who_comes_back_gets_his_address_again_after_a_takeover_and_after_a_restart_of_all() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let mut first = caller(&site, 1);
     let address = dial(&mut first, 1);
     first.hang_up(1);

@@ -65,13 +65,13 @@ fn a_reload_limits_existing_sessions_and_every_node_knows_the_bottleneck() {
 
     daemons[..2]
         .iter()
-        .for_each(|daemon| daemon.signal(Signal::SIGSTOP));
+        .for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
     site.until("the node without traffic keeps only a small share", || {
         upstream(&site, 3).is_some_and(|(side, is_cut_off)| is_cut_off && side.limit_bits_per_second < 32_000)
     });
     daemons[..2]
         .iter()
-        .for_each(|daemon| daemon.signal(Signal::SIGCONT));
+        .for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
 
     (1..=3).for_each(|node| site.edit(node, |file| file.replace(AGGREGATE, "")));
     caller.until("the aggregate is gone", |_| {

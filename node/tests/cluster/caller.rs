@@ -3,9 +3,10 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::PATIENCE;
 use holdfast_protocol::{Secret, Settings};
 
-use crate::site::{PATIENCE, SECRET};
+use crate::site::SECRET;
 
 pub use holdfast_lab::caller::ConnectedLac as Caller;
 

@@ -7,12 +7,13 @@ use std::time::{Duration, SystemTime};
 use holdfast::aaa::radius::dictionary::{Code, attribute, vendor};
 use holdfast::aaa::radius::{Builder, Packet};
 use holdfast_cluster::limits::EXPIRY_FROM;
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::data::{Line, l2tp};
 use crate::radius::{SECRET, START, STOP, Server};
-use crate::site::{Daemon, POOL, Site, member, text};
+use crate::site::{POOL, Site, member, text};
 
 /// What the line's only subscriber is called.
 const USER: &str = "257";
@@ -90,7 +91,7 @@ impl Client {
 }
 
 /// Three nodes with a RADIUS server, which may give them orders.
-fn start(site: &Site) -> (Server, Vec<Daemon>) {
+fn start(site: &Site) -> (Server, Vec<Process>) {
     let server = Server::start(&site.address(0));
     let radius = format!(
         "[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{SECRET}\"\n",

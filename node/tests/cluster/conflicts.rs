@@ -1,17 +1,18 @@
 //! Two logins that are assigned the same address or overlapping prefixes. The RADIUS server assigns what the user name lists.
 
+use holdfast_host::process::Process;
 use holdfast_lab::caller::{Call, Client};
 use holdfast_protocol::SessionId;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET, Server};
-use crate::site::{Daemon, Site};
+use crate::site::Site;
 
 /// Three nodes, and a LAC at each of the first two.
 struct Bed {
     lacs: [Caller; 2],
     calls: u16,
-    _daemons: [Daemon; 3],
+    _daemons: [Process; 3],
     _radius: Server,
     site: Site,
 }

@@ -8,11 +8,12 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
+use holdfast_host::process::Process;
 use holdfast_lab::caller::ScriptedLac;
 use holdfast_protocol::{Secret, SessionId, Settings};
 use nix::sys::signal::Signal;
 
-use crate::site::{Daemon, Site, member};
+use crate::site::{Site, member};
 
 /// The first address of the pool.
 const GATEWAY: [u8; 4] = [100, 64, 0, 1];
@@ -263,7 +264,7 @@ pub fn l2tp(site: &Site, node: u8) -> SocketAddr {
 #[test]
 fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_sends_it() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let mut line = Line::dial(&site, 1, true);
     line.ping_all(&site, &[1, 2, 3]);
     line.check_numbers(3 * PINGS);
@@ -294,11 +295,11 @@ fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_send
 #[test]
 fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
     let site = Site::new();
-    let daemons: Vec<Daemon> = site.start_three().into();
+    let daemons: Vec<Process> = site.start_three().into();
     let mut line = Line::dial(&site, 1, false);
     line.ping_all(&site, &[2]);
     for stopped in [1, 3] {
-        daemons[stopped - 1].signal(Signal::SIGSTOP);
+        daemons[stopped - 1].signal(Signal::SIGSTOP).unwrap();
     }
     let (mut id, node) = (0_u8, l2tp(&site, 2));
     // More than were under way when the owner stopped.

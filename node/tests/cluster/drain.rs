@@ -2,12 +2,13 @@
 
 use std::process::{Child, Stdio};
 
+use holdfast_host::process::Process;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::caller::Caller;
-use crate::site::{CALLS, Daemon, Site, member, others, text};
+use crate::site::{CALLS, Site, member, others, text};
 
 /// A machine that is too busy to let PPP finish within three seconds gets another chance so often.
 const ATTEMPTS: usize = 10;
@@ -99,7 +100,7 @@ fn ppp_that_is_under_way_finishes_at_the_node_that_is_drained() {
 #[test]
 fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);
     // The routers have heard that node 1 withdraws.
     caller.send_to(&site.address(2));
@@ -111,7 +112,7 @@ fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
         }
     };
     place(&mut caller, 30, &mut placed);
-    stopping.signal(Signal::SIGTERM);
+    stopping.signal(Signal::SIGTERM).unwrap();
     place(&mut caller, 60, &mut placed);
     stopping.end();
     place(&mut caller, usize::from(CALLS), &mut placed);
@@ -130,7 +131,7 @@ fn all_that_are_stopped_at_once_wait_for_nobody_and_come_back_with_everything() 
     let daemons = site.start_three();
     let mut caller = caller(&site, 1);
     for daemon in &daemons {
-        daemon.signal(Signal::SIGTERM);
+        daemon.signal(Signal::SIGTERM).unwrap();
     }
     for daemon in daemons {
         assert_eq!(daemon.end(), Some(0), "{}", site.logs());
@@ -168,7 +169,7 @@ fn drains_at_the_same_time_are_both_carried_out() {
 #[test]
 fn a_node_that_dies_while_it_is_drained_is_drained_all_the_same() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);
     let call = begin_call(&mut caller, 2);
     let order = drain(&site, 2, 1);
@@ -184,7 +185,7 @@ fn a_node_that_dies_while_it_is_drained_is_drained_all_the_same() {
 #[test]
 fn a_leader_that_dies_during_a_drain_does_not_end_it() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let leader = site.leader(1);
     let [drained, asked] = others(leader)[..] else {
         panic!("three nodes");

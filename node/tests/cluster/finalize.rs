@@ -9,10 +9,11 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Replica, ReplicaConfig, VersionCeiling};
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::site::{Daemon, POOL, Site, text};
+use crate::site::{POOL, Site, text};
 
 const WEEK_S: u64 = 7 * 86_400;
 
@@ -124,7 +125,7 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
     let binary = directory.path().join("holdfast");
     fs::hard_link(env!("CARGO_BIN_EXE_holdfast"), &binary).unwrap();
     let log = fs::File::create(site.path("1.log")).unwrap();
-    let daemon = Daemon::spawn(
+    let daemon = Process::start(
         Command::new(&binary)
             .args(["run", "--config"])
             .arg(site.path("1.toml"))

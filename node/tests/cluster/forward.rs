@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use holdfast::aaa::radius::dictionary::attribute;
+use holdfast_host::process::Process;
 use holdfast_protocol::CallEnd;
 use holdfast_protocol::avp::ResultCode;
 use nix::sys::signal::Signal;
@@ -12,7 +13,7 @@ use serde_json::Value;
 use crate::caller::Caller;
 use crate::data::Line;
 use crate::radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
-use crate::site::{Daemon, POOL, SECRET, Site, stop_all, text};
+use crate::site::{POOL, SECRET, Site, stop_all, text};
 
 pub mod mocks;
 pub mod peers;
@@ -22,7 +23,7 @@ const NEXT_POOL: &str = "100.66.0.0/24";
 const BETWEEN: &str = "between two LNSs";
 
 /// An LNS that knows nothing of the cluster.
-fn start_next(site: &Site, pool: &str) -> Daemon {
+fn start_next(site: &Site, pool: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(

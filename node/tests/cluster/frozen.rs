@@ -5,19 +5,20 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 
+use holdfast_host::process::Process;
 use holdfast_planted_bugs::table_panic::VARIABLE;
 use serde_json::Value;
 
 use crate::caller::Caller;
 use crate::line::Line;
-use crate::site::{Daemon, POOL, Site, member, text};
+use crate::site::{POOL, Site, member, text};
 
 /// Starts a node whose table panics in `place`, `apply` or `derive`, at the call of [`trigger`].
-pub fn start_faulty(site: &Site, node: u8, place: &str) -> Daemon {
+pub fn start_faulty(site: &Site, node: u8, place: &str) -> Process {
     let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
     let mut command = site.command(&["run", "--config", &format!("{node}.toml")]);
     command.env(VARIABLE, format!("{place}:513"));
-    Daemon::spawn(command.stdout(Stdio::null()).stderr(log))
+    Process::start(command.stdout(Stdio::null()).stderr(log))
 }
 
 /// Places the fatal call at node 1, and waits until these nodes have panicked.
@@ -43,7 +44,7 @@ fn site_with_http(more: &str) -> Site {
     site
 }
 
-fn start_cluster(site: &Site, places: [&str; 3]) -> [Daemon; 3] {
+fn start_cluster(site: &Site, places: [&str; 3]) -> [Process; 3] {
     let daemons = [1, 2, 3].map(|node| start_faulty(site, node, places[usize::from(node) - 1]));
     (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
     daemons
@@ -126,10 +127,10 @@ fn check_failed_start(site: &Site, place: &str, position: &str) {
     assert_contains(&site.log(1), position);
 }
 
-fn stop_in_turn(site: &Site, node: u8) -> Daemon {
+fn stop_in_turn(site: &Site, node: u8) -> Process {
     let mut command = site.command(&["shutdown", "--in-turn", "--config", &format!("{node}.toml")]);
     let said = File::create(site.path("turn.log")).expect("a log");
-    Daemon::spawn(command.stdout(Stdio::null()).stderr(said))
+    Process::start(command.stdout(Stdio::null()).stderr(said))
 }
 
 #[test]
@@ -151,21 +152,21 @@ fn all_members_freeze_and_are_replaced_one_by_one() {
 
     line.until_answered();
 
-    assert_eq!([stop_in_turn(&site, 1), first].map(Daemon::end), [Some(0); 2]);
+    assert_eq!([stop_in_turn(&site, 1), first].map(Process::end), [Some(0); 2]);
     check_failed_start(&site, "apply", &position);
     let _first = site.start(1);
     site.until("the rollout may go on", || {
         get(&site, 1, "/ready?rollout").contains("200 OK")
     });
     assert_contains(&get(&site, 1, "/ready"), "503");
-    assert_eq!([stop_in_turn(&site, 2), second].map(Daemon::end), [Some(0); 2]);
+    assert_eq!([stop_in_turn(&site, 2), second].map(Process::end), [Some(0); 2]);
 
     let last_turn = stop_in_turn(&site, 3);
     site.until("the last node waits", || {
         fs::read_to_string(site.path("turn.log")).is_ok_and(|said| said.contains("node 2 is being restarted"))
     });
     let _second = site.start(2);
-    assert_eq!([last_turn, third].map(Daemon::end), [Some(0); 2]);
+    assert_eq!([last_turn, third].map(Process::end), [Some(0); 2]);
     let _third = site.start(3);
     site.until_whole(3, &[1, 2, 3]);
     line.until_answered();
@@ -224,7 +225,7 @@ mod long {
         let site = site_with_http("isolation_limit = 60");
         let daemons = start_cluster(&site, ["apply"; 3]);
         trigger(&site, &[1, 2, 3]);
-        assert_eq!(daemons.map(Daemon::end), [Some(1); 3]);
+        assert_eq!(daemons.map(Process::end), [Some(1); 3]);
         (1..=3).for_each(|node| assert_contains(&site.log(node), "isolation_limit has passed"));
     }
 }

@@ -70,7 +70,7 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
 
     let owner = session(&site, 1).owner.get() as u8;
     let other = owner % 3 + 1;
-    daemons[usize::from(owner) - 1].signal(Signal::SIGKILL);
+    daemons[usize::from(owner) - 1].signal(Signal::SIGKILL).unwrap();
     caller.send_to(&site.address(other));
     // An unknown speed changes nothing.
     report(&mut caller, 1_000, 64_000);

@@ -26,8 +26,6 @@ mod netmasks;
 mod orders;
 mod outgoing;
 mod privacy;
-#[path = "../process_common/mod.rs"]
-mod process;
 mod quality;
 mod radius;
 mod rate_mode;

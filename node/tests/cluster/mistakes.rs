@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::site::{Daemon, POOL, Site};
+use crate::site::{POOL, Site};
 
 /// Starts node 3, which must end; what it says then.
 fn refused(site: &Site) -> String {
@@ -13,8 +14,8 @@ fn refused(site: &Site) -> String {
 }
 
 /// Three nodes that have run, the third of which is stopped.
-fn without_the_third(site: &Site) -> Vec<Daemon> {
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+fn without_the_third(site: &Site) -> Vec<Process> {
+    let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
     daemons
 }

@@ -6,10 +6,11 @@ use std::process::Stdio;
 
 use holdfast::call::echo_request;
 use holdfast::dataplane::mppe::BLOCK;
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
 use crate::caller::Caller;
-use crate::site::{Daemon, Site, text};
+use crate::site::{Site, text};
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
@@ -67,7 +68,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
             .filter(|(node, _)| *node != owner)
             .map(|(_, daemon)| daemon)
     };
-    others().for_each(|daemon| daemon.signal(Signal::SIGSTOP));
+    others().for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
     caller.send_to(&site.address(owner));
     let before = ping(&mut caller);
     for _ in 0..4 * BLOCK {
@@ -80,7 +81,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
         "more keys were used than can be reserved"
     );
 
-    others().for_each(|daemon| daemon.signal(Signal::SIGCONT));
+    others().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
     (1..=3).for_each(|node| ping_through(&mut caller, &site, node, BLOCK));
 }
 
@@ -90,7 +91,7 @@ fn no_log_trace_export_or_reply_has_a_key() {
     let _daemons = site.start_three();
     require_mppe(&site);
     let mut trace = site.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
-    let _trace = Daemon::spawn(
+    let _trace = Process::start(
         trace
             .stdout(File::create(site.path("trace")).expect("a file"))
             .stderr(Stdio::null()),

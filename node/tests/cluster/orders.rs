@@ -1,13 +1,14 @@
 //! Orders at whichever node, and what a node says of itself that was removed.
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::site::{Daemon, Site, member, others, stop_all, text};
+use crate::site::{Site, member, others, stop_all, text};
 
 #[test]
 fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let leader = site.leader(1);
     let [removed, asked] = *others(leader) else {
         panic!("three nodes")
@@ -64,7 +65,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
 #[test]
 fn how_far_each_node_is_is_shown() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let number = |node: u8, of: u8, key: &str| member(&site.status(node), of, key).as_u64();
     site.until("all have applied much the same", || {
         (1..=3).all(|of| number(1, of, "applied") > Some(0))
@@ -73,11 +74,11 @@ fn how_far_each_node_is_is_shown() {
     assert!(shown.contains("APPLIED") && shown.contains("BEHIND"), "{shown}");
     let stopped = others(site.leader(1))[0];
     let asked = site.leader(1);
-    daemons[usize::from(stopped) - 1].signal(Signal::SIGSTOP);
+    daemons[usize::from(stopped) - 1].signal(Signal::SIGSTOP).unwrap();
     site.until("the node that stands still is behind", || {
         number(asked, stopped, "behind") > Some(2)
     });
-    daemons[usize::from(stopped) - 1].signal(Signal::SIGCONT);
+    daemons[usize::from(stopped) - 1].signal(Signal::SIGCONT).unwrap();
     site.until("it catches up", || number(asked, stopped, "behind") <= Some(1));
     stop_all(daemons.drain(..), Signal::SIGTERM);
 }

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::PATIENCE;
 use holdfast_lab::caller::data_message;
 use holdfast_ppp::{AuthMethod, IpcpConfig, Link, LinkConfig, Output, Verdict};
 use holdfast_protocol::avp::ResultCode;
@@ -14,7 +15,7 @@ use holdfast_protocol::{Connection, Event, ExtendedEvent, Secret, SessionId, Set
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::site::{PATIENCE, POOL, SECRET, Site, others, stop_all};
+use crate::site::{POOL, SECRET, Site, others, stop_all};
 
 const SITE: &str = "[[site]]\nname = \"shop\"\nlac = \"any\"\ncall_number = \"0800\"\nuser = \"us\"\npassword = \"pw\"\nipv6 = false\n";
 

@@ -5,10 +5,11 @@ mod repair;
 
 use std::fs;
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
 use crate::line::Line;
-use crate::site::{Daemon, POOL, Site, member, others, stop_all, text};
+use crate::site::{POOL, Site, member, others, stop_all, text};
 
 fn recover(site: &Site, node: u8, more: &[&str]) -> std::process::Output {
     let file = format!("{node}.toml");
@@ -19,7 +20,7 @@ fn recover(site: &Site, node: u8, more: &[&str]) -> std::process::Output {
 #[test]
 fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let survivor = others(site.leader(1))[0];
     let lost = others(survivor);
     // One session that the survivor owns, one that a lost node does.
@@ -87,7 +88,7 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
 #[test]
 fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     stop_all(daemons.drain(..), Signal::SIGKILL);
     let done = recover(&site, 1, &["--force"]);
     assert!(done.status.success(), "{}", text(&done.stderr));
@@ -129,7 +130,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
         "{nothing:?}"
     );
     assert!(!site.path("1").exists());
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(0).stop(Signal::SIGTERM);
     a_healthy_cluster_is_left_alone(&site);
     stop_all(daemons.drain(..), Signal::SIGTERM);

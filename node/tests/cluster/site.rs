@@ -9,10 +9,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast::api::{Client, ClientError, Fault, Request};
+use holdfast_host::process::{PATIENCE, Process};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-pub use crate::process::{Daemon, PATIENCE};
 
 pub const POOL: &str = "100.64.0.0/24";
 
@@ -179,11 +178,11 @@ impl Site {
         row.and_then(|row| row[key].as_u64()).unwrap_or(0)
     }
 
-    pub fn start(&self, node: u8) -> Daemon {
+    pub fn start(&self, node: u8) -> Process {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
         let mut command = self.command(&["run", "--config", &format!("{node}.toml")]);
         command.env("HOLDFAST_FAULT_INJECTION", "1");
-        Daemon::spawn(command.stdout(Stdio::null()).stderr(log))
+        Process::start(command.stdout(Stdio::null()).stderr(log))
     }
 
     /// A node takes an address that is in use for free.
@@ -194,7 +193,7 @@ impl Site {
         asked.expect("faults may be injected");
     }
 
-    pub fn start_three(&self) -> [Daemon; 3] {
+    pub fn start_three(&self) -> [Process; 3] {
         let is_new = self.log(1).is_empty();
         let daemons = [1, 2, 3].map(|node| self.start(node));
         (1..=3).for_each(|node| self.until_whole(node, &[1, 2, 3]));
@@ -276,7 +275,7 @@ impl Site {
     }
 }
 
-pub fn stop_all(daemons: impl IntoIterator<Item = Daemon>, signal: Signal) {
+pub fn stop_all(daemons: impl IntoIterator<Item = Process>, signal: Signal) {
     for daemon in daemons {
         daemon.stop(signal);
     }

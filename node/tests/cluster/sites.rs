@@ -3,15 +3,16 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::site::{Daemon, POOL, Site, stop_all, text};
+use crate::site::{POOL, Site, stop_all, text};
 
 const BETWEEN: &str = "between two sites";
 
 /// The far end; `more` is its own line to the cluster, if it has one.
-fn start_far(site: &Site, more: &str) -> Daemon {
+fn start_far(site: &Site, more: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
@@ -75,7 +76,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
     assert_eq!(there[0]["delegated_prefix"], before["prefix"], "{there}");
 
     // Whoever owns it is killed, one after the other.
-    let mut cluster: Vec<Option<Daemon>> = cluster.into_iter().map(Some).collect();
+    let mut cluster: Vec<Option<Process>> = cluster.into_iter().map(Some).collect();
     let tunnels = list(&site, 1, "tunnels");
     let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
     let rows = tunnels.as_array().expect("a list");

@@ -3,14 +3,15 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::site::{Daemon, POOL, Site, member, others, stop_all, text};
+use crate::site::{POOL, Site, member, others, stop_all, text};
 
 #[test]
 fn the_groups_of_a_killed_node_go_elsewhere_and_all_start_again() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let dead = site.leader(1);
     daemons.remove(usize::from(dead) - 1).stop(Signal::SIGKILL);
     let living = others(dead);
@@ -41,7 +42,7 @@ fn a_founding_member_that_starts_late_gets_its_share() {
 #[test]
 fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let first = site.leader(1);
     assert_eq!(site.leader(first), first);
     daemons.remove(usize::from(first) - 1).stop(Signal::SIGTERM);
@@ -55,7 +56,7 @@ fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
 #[test]
 fn other_pools_are_refused_and_other_secrets_are_named() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
 
     site.configure(3, &[1, 2, 3], "100.64.9.0/24", "");
@@ -190,7 +191,7 @@ fn members_come_and_go() {
 #[test]
 fn a_node_that_lost_its_disk_says_how_to_come_back_and_does() {
     let site = Site::new();
-    let mut daemons: Vec<Daemon> = site.start_three().into();
+    let mut daemons: Vec<Process> = site.start_three().into();
     let lost = others(site.leader(1))[0];
     daemons.remove(usize::from(lost) - 1).stop(Signal::SIGKILL);
     fs::remove_dir_all(site.path(&lost.to_string())).expect("its data");

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast::aaa::radius::dictionary::Code;
 use holdfast::aaa::radius::{Builder, Packet};
+use holdfast_host::process::Process;
 use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::VendorAvp;
@@ -17,7 +18,7 @@ use nix::sys::signal::Signal;
 
 use crate::caller::Caller;
 use crate::radius::{SECRET as RADIUS_SECRET, Server};
-use crate::site::{Daemon, POOL, SECRET, Site, text};
+use crate::site::{POOL, SECRET, Site, text};
 
 /// Lines that are lost together.
 const LINES: u16 = 6;
@@ -78,8 +79,8 @@ impl Desk {
             .site
             .command(&["trace", who, "--for", "2m", "--config", "2.toml"]);
         trace.args(more);
-        let mut trace = Daemon::spawn(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
-        let out = trace.0.child.stdout.take().expect("it is piped");
+        let mut trace = Process::start(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
+        let out = trace.child.stdout.take().expect("it is piped");
         let (lines, heard) = channel();
         std::thread::spawn(move || {
             let told = BufReader::new(out).lines().map_while(Result::ok);

@@ -10,6 +10,9 @@ use nix::unistd::Pid;
 use crate::command::describe;
 use crate::{Error, Result};
 
+/// A slow machine under load gets this long for whatever it is waited for.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
 /// A child process. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Process {
@@ -57,6 +60,24 @@ impl Process {
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         self.child.kill()?;
         self.child.wait()
+    }
+}
+
+/// For tests: these methods panic on an error.
+impl Process {
+    pub fn start(command: &mut Command) -> Self {
+        Self::spawn(command).expect("started")
+    }
+
+    /// SIGTERM, or another signal, and the code that it ends with.
+    pub fn stop(self, signal: Signal) -> Option<i32> {
+        self.signal(signal).expect("signalled");
+        self.end()
+    }
+
+    /// The code that it ends with, of its own accord.
+    pub fn end(mut self) -> Option<i32> {
+        self.wait(PATIENCE).expect("it ends").code()
     }
 }
 

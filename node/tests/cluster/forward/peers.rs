@@ -10,6 +10,7 @@ use holdfast::aaa::radius::dictionary::vendor::MIKROTIK;
 use holdfast::aaa::radius::dictionary::{Code, attribute};
 use holdfast::aaa::radius::{Builder, Packet};
 use holdfast::lns::terminate_cause;
+use holdfast_host::process::{PATIENCE, Process};
 use holdfast_protocol::Secret;
 use nix::sys::signal::Signal;
 
@@ -17,13 +18,13 @@ use super::mocks::{Accepting, Lns};
 use super::sessions;
 use crate::caller::Caller;
 use crate::radius::{SECRET as RADIUS_SECRET, START, STOP, Server};
-use crate::site::{Daemon, PATIENCE, POOL, SECRET, Site, text};
+use crate::site::{POOL, SECRET, Site, text};
 
 /// The user of the first call.
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
-pub fn start(site: &Site, sections: &str) -> Daemon {
+pub fn start(site: &Site, sections: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
@@ -53,7 +54,7 @@ pub fn lac(site: &Site) -> Caller {
 struct Ordered {
     accounting: Server,
     _access: Accepting,
-    daemon: Daemon,
+    daemon: Process,
 }
 
 impl Ordered {

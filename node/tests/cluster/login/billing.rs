@@ -3,6 +3,7 @@
 use holdfast::aaa::radius::Builder;
 use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
 use holdfast::aaa::radius::dictionary::{Code, attribute};
+use holdfast_host::process::Process;
 use holdfast_lab::caller::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
@@ -12,12 +13,12 @@ use crate::forward::mocks::{Accepting, Lns};
 use crate::forward::peers::{self, lac, request, until_why_says};
 use crate::forward::sessions;
 use crate::radius::SECRET;
-use crate::site::{Daemon, Site};
+use crate::site::Site;
 
 const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
 const DAY_S: u64 = 86_400;
 
-fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'static) -> (Accepting, Daemon) {
+fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'static) -> (Accepting, Process) {
     let (ip, own) = (site.address(0), site.address(4));
     let radius = Accepting::start(&ip, reply);
     let sections = format!(

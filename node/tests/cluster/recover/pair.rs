@@ -3,19 +3,20 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::accounting::{INPUT_PACKETS, radius, until_heard};
+use crate::accounting::{INPUT_PACKETS, until_heard};
 use crate::caller::Caller;
 use crate::data::{self, l2tp};
 use crate::line::Line;
 use crate::radius::{START, STOP, Server};
-use crate::site::{Daemon, POOL, Site, member, stop_all, text};
+use crate::site::{POOL, Site, member, stop_all, text};
 
 const PAIR: [u8; 2] = [1, 2];
 
-fn start_pair(site: &Site, pool: &str, more: &str) -> [Daemon; 2] {
+fn start_pair(site: &Site, pool: &str, more: &str) -> [Process; 2] {
     let daemons = PAIR.map(|node| {
         site.configure(node, &PAIR, pool, more);
         site.start(node)
@@ -50,7 +51,7 @@ fn has_condition(site: &Site, node: u8, code: &str) -> bool {
 }
 
 /// Starts a node that has no quorum.
-fn start_waiting(site: &Site, node: u8) -> Daemon {
+fn start_waiting(site: &Site, node: u8) -> Process {
     let daemon = site.start(node);
     site.until("the node suggests a promotion", || {
         text(&status(site, node).stderr).contains("cluster promote")
@@ -58,7 +59,7 @@ fn start_waiting(site: &Site, node: u8) -> Daemon {
     daemon
 }
 
-fn assert_exits_as_obsolete(site: &Site, node: u8, daemon: Daemon) {
+fn assert_exits_as_obsolete(site: &Site, node: u8, daemon: Process) {
     assert_eq!(daemon.end(), Some(1));
     assert!(
         site.log(node).contains("this node's data is obsolete"),
@@ -78,7 +79,7 @@ fn a_promotion_and_the_other_nodes_return_keep_the_session_and_its_bill() {
     assert_refused(&site, 1, &["--force"], "node 2 answers at");
     // The query makes the node write its counters.
     site.holdfast(&["sessions", "--config", "2.toml"]);
-    second.signal(Signal::SIGSTOP);
+    second.signal(Signal::SIGSTOP).unwrap();
     site.until("the survivor says what to do", || {
         has_condition(&site, 1, "promotion_needed")
     });

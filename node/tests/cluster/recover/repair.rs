@@ -3,14 +3,15 @@
 use std::fs::{self, File};
 use std::process::{Command, Output, Stdio};
 
+use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, radius, until_heard};
+use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, until_heard};
 use crate::caller::Caller;
 use crate::data;
 use crate::line::Line;
 use crate::radius::{START, STOP, Server};
-use crate::site::{Daemon, Site, text};
+use crate::site::{Site, text};
 
 /// The second call of tunnel 2 triggers these.
 const IN_APPLY: &str = "apply:514";
@@ -23,9 +24,9 @@ fn faulty(site: &Site, node: u8, fault: &str, arguments: &[&str]) -> Command {
     command
 }
 
-fn start(site: &Site, node: u8, fault: &str) -> Daemon {
+fn start(site: &Site, node: u8, fault: &str) -> Process {
     let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
-    Daemon::spawn(
+    Process::start(
         faulty(site, node, fault, &["run"])
             .stdout(Stdio::null())
             .stderr(log),

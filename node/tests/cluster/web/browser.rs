@@ -3,10 +3,11 @@
 use std::process::{Command, Stdio};
 
 use holdfast_host::port::unused_port;
+use holdfast_host::process::Process;
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::site::{Daemon, Site};
+use crate::site::Site;
 
 /// WebDriver's name for a reference to an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -15,14 +16,14 @@ pub const ENTER: &str = "\u{e007}";
 pub struct Browser<'a> {
     site: &'a Site,
     session: Client,
-    _driver: Daemon,
+    _driver: Process,
 }
 
 impl<'a> Browser<'a> {
     pub fn start(site: &'a Site) -> Self {
         let port = unused_port().unwrap();
         let mut command = Command::new("chromedriver");
-        let driver = Daemon::spawn(
+        let driver = Process::start(
             command
                 .arg(format!("--port={port}"))
                 .env("TZ", "Asia/Kolkata")

@@ -7,19 +7,19 @@ mod finalize;
 mod guard;
 mod schema;
 
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use holdfast::web::credentials::{ITERATIONS_IF_RANDOM, hash_password, hash_token};
+use holdfast_host::process::PATIENCE;
 use holdfast_protocol::SessionId;
 use serde_json::Value;
 use ureq::http::{Request, Response};
 
 use crate::caller::Caller;
-use crate::site::{PATIENCE, POOL, Site};
+use crate::site::{POOL, Site};
 
 /// There is an account with the name of each role.
 const ROLES: [&str; 3] = ["read", "support", "operate"];
