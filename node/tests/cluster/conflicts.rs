@@ -1,7 +1,8 @@
 //! Two logins that are assigned the same address or overlapping prefixes. The RADIUS server assigns what the user name lists.
 
 use holdfast_host::process::Process;
-use holdfast_lab::caller::{Call, Client};
+use holdfast_lab::caller::Call;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
 use crate::caller::Caller;

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use serde_json::Value;
 
 use crate::caller::Caller;

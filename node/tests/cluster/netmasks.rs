@@ -2,7 +2,7 @@
 
 use holdfast::api::{SessionInfo, StatusReport};
 use holdfast::call::echo_request;
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::{Secret, Settings};
 
 use crate::caller::Caller;

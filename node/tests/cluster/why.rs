@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast::aaa::radius::dictionary::Code;
 use holdfast::aaa::radius::{Builder, Packet};
 use holdfast_host::process::Process;
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;

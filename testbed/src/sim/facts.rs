@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::replica::Members;
-use holdfast_lab::caller::Fall;
+use holdfast_ppp_client::Fall;
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// One tunnel of a LAC, from its SCCRQ on. Ids are used again, these are not.

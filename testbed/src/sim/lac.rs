@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use holdfast_lab::caller::{self, Client, v3};
+use holdfast_lab::caller::{self, v3};
+use holdfast_ppp_client::Client;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};

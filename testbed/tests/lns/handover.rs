@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast::lns::handover::Phase;
 use holdfast::metrics::Counter;
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
 use crate::gate::online;

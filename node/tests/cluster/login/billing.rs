@@ -4,7 +4,7 @@ use holdfast::aaa::radius::Builder;
 use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
 use holdfast::aaa::radius::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
-use holdfast_lab::caller::Client;
+use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_ppp_client::Client;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Ocrq};
 use holdfast_protocol::{CallEnd, Connection, Dial, SessionId, Settings, TunnelId};
-
-use super::Client;
 
 /// A call and its subscriber.
 #[derive(Debug)]

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdfast_ppp_client::Client;
 use holdfast_protocol::{CloseReason, Event, SessionId, Settings, TunnelId};
 
-use super::{Call, Client, Lac};
+use super::{Call, Lac};
 
 /// See the module.
 #[derive(Debug)]

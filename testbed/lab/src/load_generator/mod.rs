@@ -27,7 +27,7 @@ pub use handle::{Error, Simulator, serve};
 pub use impairment::{Impairment, Link};
 pub use label::Label;
 pub use plan::Plan;
-pub use ppp::{Authentication, PROTOCOL_IPV4, PROTOCOL_MPPE, mppe, mschap, split as split_frame};
+pub use ppp::Authentication;
 pub use protocol::{
     Answer, CallIds, Checked, Command, Event, HangUp, Line, Moment, Report, Session, SessionState, SinceMark,
 };

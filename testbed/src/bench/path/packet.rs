@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4, SocketAddrV6};
 
-use holdfast_lab::load_generator::{CallIds, PROTOCOL_IPV4, split_frame};
+use holdfast_lab::load_generator::CallIds;
+use holdfast_ppp_client::packet::{PROTOCOL_IPV4, split};
 
 const IP_HEADER: usize = 20;
 const IPV6_HEADER: usize = 40;
@@ -106,7 +107,7 @@ pub fn inner_packet(message: &[u8]) -> Option<&[u8]> {
         LENGTH => 8,
         _ => return None,
     };
-    let frame = split_frame(message.get(header..)?)?;
+    let frame = split(message.get(header..)?)?;
     (frame.protocol == PROTOCOL_IPV4).then_some(frame.information)
 }
 

@@ -15,9 +15,9 @@ use holdfast::io::inbound::is_terminate_request;
 use holdfast::peers::{Frame, Passed};
 use holdfast::table::directory::TunnelFacts;
 use holdfast::table::packet_path::PacketPath;
-use holdfast_lab::caller::PACKETS_PER_PING;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
+use holdfast_ppp_client::{PACKETS_PER_PING, packet};
 
 use super::Event;
 
@@ -211,11 +211,7 @@ fn answer_ping(
     if let Some(message) = last {
         events.push(Event::KeysUsed { from, until });
         let packet = &message[table.encapsulation(session).lead(false)..];
-        events.push(send(
-            table,
-            index,
-            frame::encode(holdfast_lab::load_generator::PROTOCOL_MPPE, packet),
-        ));
+        events.push(send(table, index, frame::encode(packet::PROTOCOL_MPPE, packet)));
     }
     request.map(|request| Inbound::Mppe {
         tunnel: tunnel.id,

@@ -296,7 +296,7 @@ impl World {
         &mut self,
         lac: usize,
         session: u16,
-        act: impl FnOnce(&mut holdfast_lab::caller::Client, Duration),
+        act: impl FnOnce(&mut holdfast_ppp_client::Client, Duration),
     ) {
         let session = SessionId::new(session).expect("not zero");
         act(&mut self.lacs[lac].call(session).client, self.now);

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use holdfast_ppp_client::packet;
 use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::{call_result, framing};
 use holdfast_protocol::message::Iccn;
@@ -36,7 +37,7 @@ impl Fleet {
 
     /// A PPP frame has arrived for a subscriber.
     pub(super) fn handle_ppp(&mut self, now: Duration, index: u32, numbered: bool, payload: &[u8]) {
-        let Some(frame) = ppp::split(payload) else {
+        let Some(frame) = packet::split(payload) else {
             self.counts.undecodable += 1;
             return;
         };
@@ -47,7 +48,7 @@ impl Fleet {
         let call = self.subscribers[index as usize].call.as_mut();
         let is_data = matches!(
             frame.protocol,
-            ppp::PROTOCOL_IPV4 | ppp::PROTOCOL_IPV6 | ppp::PROTOCOL_MPPE
+            packet::PROTOCOL_IPV4 | packet::PROTOCOL_IPV6 | packet::PROTOCOL_MPPE
         );
         if is_data && let Some(mppe) = call.and_then(|call| call.client.as_mut()?.mppe()) {
             match mppe.decrypt(frame) {
@@ -55,7 +56,7 @@ impl Fleet {
                 Ok(None) => {}
                 Err(fault) => self.disconnect(now, index, Some(fault.to_string())),
             }
-        } else if frame.protocol == ppp::PROTOCOL_IPV4 {
+        } else if frame.protocol == packet::PROTOCOL_IPV4 {
             self.handle_ipv4(now, index, frame.information);
         } else {
             self.drive_client(now, index, |client, ctx| client.handle_frame(ctx, frame));

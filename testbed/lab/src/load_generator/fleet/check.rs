@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast::call::{EchoReply, echo_request, parse_echo_reply};
+use holdfast_ppp_client::packet;
 
 use super::super::label::Label;
 use super::super::ppp;
@@ -264,7 +265,7 @@ impl Fleet {
         }
         let frame = match client.mppe() {
             Some(mppe) => mppe.encrypt(&packet),
-            None => ppp::frame(ppp::PROTOCOL_IPV4, &packet),
+            None => packet::frame(packet::PROTOCOL_IPV4, &packet),
         };
         self.send_frame(index, &frame);
     }

@@ -4,9 +4,5 @@
 //! notice (above all a negotiation that starts anew on an open link). Framing as L2TP carries it (RFC 2661 §5.1).
 
 mod client;
-pub mod mppe;
-pub mod mschap;
-mod packet;
 
 pub use client::{Authentication, Client, Context, Event, Login, Phase};
-pub use packet::{PROTOCOL_IPV4, PROTOCOL_IPV6, PROTOCOL_MPPE, frame, split};

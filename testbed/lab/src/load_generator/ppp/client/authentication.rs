@@ -1,12 +1,12 @@
 //! How the client proves who it is: PAP (RFC 1334), CHAP (RFC 1994), MS-CHAPv2 (RFC 2759).
 
+use holdfast_ppp_client::mppe::Mppe;
+use holdfast_ppp_client::mschap;
+use holdfast_ppp_client::packet::{self, Packet};
 use md5::{Digest, Md5};
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
-use super::super::mppe::Mppe;
-use super::super::mschap;
-use super::super::packet::{self, Packet};
 use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART};
 
 const CHALLENGE: u8 = 1;

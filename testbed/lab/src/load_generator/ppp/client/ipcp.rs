@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use super::super::packet::{self, Packet, options, push_option};
+use holdfast_ppp_client::packet::{self, Packet, options, push_option};
+
 use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART, fingerprint};
 
 const ADDRESS: u8 = 3;

@@ -1,6 +1,7 @@
 //! The client's IPV6CP (RFC 5072): names its interface when the server asks, and takes another name if it is given one.
 
-use super::super::packet::{self, Packet, options, push_option};
+use holdfast_ppp_client::packet::{self, Packet, options, push_option};
+
 use super::{Client, Context, Phase};
 
 const INTERFACE_IDENTIFIER: u8 = 1;
@@ -46,9 +47,9 @@ mod tests {
     use rand::SeedableRng;
     use rand::rngs::StdRng;
 
-    use super::super::super::packet::{PROTOCOL_IPV6CP, split};
     use super::*;
     use crate::load_generator::Plan;
+    use holdfast_ppp_client::packet::{PROTOCOL_IPV6CP, split};
 
     #[test]
     fn a_client_that_wants_ipv6_takes_the_interface_that_it_is_given() {

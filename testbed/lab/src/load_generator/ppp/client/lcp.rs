@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use holdfast_ppp_client::packet::{self, Packet, options, push_option};
 use rand::RngExt;
 
-use super::super::packet::{self, Packet, options, push_option};
 use super::authentication::Method;
 use super::{Client, Context, Event, Phase, RESTART, fingerprint};
 

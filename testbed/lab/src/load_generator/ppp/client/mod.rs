@@ -12,13 +12,12 @@ mod proxied;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use holdfast_ppp_client::mppe::Mppe;
+use holdfast_ppp_client::packet::{self, Frame, Packet};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 pub use authentication::Authentication;
-
-use super::mppe::Mppe;
-use super::packet::{self, Frame, Packet};
 
 /// How long the client waits before it repeats what was not answered (RFC 1661 §4.6).
 const RESTART: Duration = Duration::from_secs(3);

@@ -1,10 +1,10 @@
 //! A client whose LAC has negotiated LCP and taken its credentials before the tunnel saw it (RFC 2661 §4.4.5).
 
+use holdfast_ppp_client::packet::push_option;
 use holdfast_protocol::iana::proxy_authen;
 use holdfast_protocol::message::Proxy;
 use rand::RngExt;
 
-use super::super::packet::push_option;
 use super::authentication::{Authentication, Method, chap_response};
 use super::{Client, Context, Phase, RESTART};
 

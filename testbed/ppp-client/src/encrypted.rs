@@ -3,10 +3,8 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast::call::echo_request;
-
-use crate::load_generator::mppe::{Fault, Mppe};
-use crate::load_generator::{mschap, split_frame};
+use crate::mppe::{Fault, Mppe};
+use crate::{mschap, packet};
 
 const PING_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -46,14 +44,13 @@ impl Encrypted {
     pub(super) fn ping(&mut self, now: Duration, own: Ipv4Addr) -> Vec<u8> {
         (self.next_ping, self.unanswered) = (Some(now + PING_INTERVAL), self.unanswered + 1);
         (1..PACKETS_PER_PING).for_each(|_| drop(self.mppe.encrypt(&[])));
-        self.mppe
-            .encrypt(&echo_request(own, Ipv4Addr::new(203, 0, 113, 9), 1, 1, 8))
+        self.mppe.encrypt(&echo_request(own))
     }
 
     pub(super) fn handle_data(&mut self, frame: &[u8]) -> Result<(), Fault> {
         if self
             .mppe
-            .decrypt(split_frame(frame).ok_or(Fault::Garbled)?)?
+            .decrypt(packet::split(frame).ok_or(Fault::Garbled)?)?
             .is_some()
         {
             (self.unanswered, self.received) = (0, self.received + 1);
@@ -65,4 +62,16 @@ impl Encrypted {
         // The last ping can still be on its way.
         self.unanswered <= 1
     }
+}
+
+/// An ICMP Echo Request to 203.0.113.9, with eight zero bytes of data.
+fn echo_request(source: Ipv4Addr) -> Vec<u8> {
+    let start = [0x45, 0, 0, 36, 0, 1, 0, 0, 64, 1, 0, 0];
+    let mut header = [&start[..], &source.octets(), &[203, 0, 113, 9]].concat();
+    let words = header
+        .chunks(2)
+        .map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
+    let checksum = (0xffff - words.sum::<u32>() % 0xffff) % 0xffff;
+    header[10..12].copy_from_slice(&checksum.to_be_bytes()[2..]);
+    [&header[..], &[8, 0, 0xf7, 0xfd, 0, 1, 0, 1], &[0; 8]].concat()
 }
