@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use holdfast_ppp::{AuthMethod, Cause, Direction, LinkConfig, frame};
 
-use crate::bench::{CHAP, LCP, PEER, encode, seconds};
-use crate::client::{Client, is_lcp_request};
+use crate::bench::{CHAP, LCP, PEER, REQUEST, encode, seconds};
 use crate::world::World;
 
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
@@ -17,13 +16,18 @@ fn config(method: AuthMethod) -> LinkConfig {
     }
 }
 
+/// Whether this frame is a Configure-Request of LCP from the server.
+fn is_lcp_request(octets: &[u8]) -> bool {
+    octets.starts_with(&frame::encode(LCP, &[REQUEST]))
+}
+
 /// Up on both sides, once, and up to stay.
 fn assert_up_to_stay(world: &mut World) {
-    let ups = world.client.ups.len();
+    let ups = world.client.ups;
     world.run_for(seconds(300));
     assert!(world.client.is_up() && world.up && world.finished.is_none());
-    assert_eq!(world.client.ups.len(), ups);
-    assert_eq!(world.client.address(), Some(&PEER.octets()[..]));
+    assert_eq!(world.client.ups, ups);
+    assert_eq!(world.client.address(), PEER);
 }
 
 #[test]
@@ -127,7 +131,7 @@ fn a_commit_that_never_comes_brings_no_client_up() {
     world.commit_delay = None;
     world.client.dial(world.now);
     world.run_for(seconds(70));
-    assert!(world.client.ups.is_empty());
+    assert_eq!(world.client.ups, 0);
     assert!(
         matches!(world.finished, Some(Cause::NcpTimeout(_))),
         "{:?}",
@@ -143,11 +147,7 @@ fn s_123_a_client_that_renegotiates_authenticates_again_and_comes_up_again() {
         world.run_for(seconds(10));
         world.client.magic = 0xc11e_0002;
         world.dial_in();
-        assert_eq!(
-            (world.authentications, world.client.ups.len()),
-            (2, 2),
-            "{method:?}"
-        );
+        assert_eq!((world.authentications, world.client.ups), (2, 2), "{method:?}");
         assert_eq!(world.row.as_ref().unwrap().peer_magic, 0xc11e_0002);
         assert_up_to_stay(&mut world);
     }
@@ -160,7 +160,7 @@ fn a_client_that_renegotiates_ipcp_alone_is_not_authenticated_again() {
     world.link.set_data_seen();
     world.client.redo_ipcp(world.now);
     world.run_for(seconds(5));
-    assert_eq!((world.authentications, world.client.ups.len()), (1, 2));
+    assert_eq!((world.authentications, world.client.ups), (1, 2));
     assert_up_to_stay(&mut world);
 }
 
@@ -173,7 +173,7 @@ fn a_link_reborn_from_its_row_goes_on_as_if_nothing_had_been() {
         world.reborn();
     }
     assert_up_to_stay(&mut world);
-    assert_eq!((world.authentications, world.client.ups.len()), (1, 1));
+    assert_eq!((world.authentications, world.client.ups), (1, 1));
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_link_reborn_at_any_moment_of_a_dial_in_comes_up() {
 fn dual() -> World {
     let mut world = World::new(config(AuthMethod::ChapMd5));
     world.grants_ipv6 = true;
-    world.client = Client::with_ipv6(0xc11e_0001);
+    world.client.wants_ipv6 = true;
     world
 }
 
@@ -214,7 +214,7 @@ fn both_protocols_come_up_and_a_slow_commit_delays_them() {
         world.dial_in();
         world.run_for(seconds(30));
         assert_dual_to_stay(&mut world);
-        assert_eq!(world.client.downs.len(), 0, "{delay} ms");
+        assert_eq!(world.client.downs, 0, "{delay} ms");
     }
 }
 
@@ -288,7 +288,7 @@ fn a_client_with_an_odd_magic_number_is_left_alone() {
     world.dial_in();
     world.client.magic = 0xbad;
     world.run_for(seconds(120));
-    assert_eq!((world.authentications, world.client.ups.len()), (1, 1));
+    assert_eq!((world.authentications, world.client.ups), (1, 1));
     assert!(world.finished.is_none());
 }
 
@@ -298,7 +298,7 @@ fn a_repeat_that_crosses_our_acknowledgement_does_not_take_the_client_down() {
     world.commit_delay = Some(Duration::from_millis(2995));
     world.dial_in();
     assert_up_to_stay(&mut world);
-    assert_eq!(world.client.ups.len(), 1);
+    assert_eq!(world.client.ups, 1);
 }
 
 #[test]
@@ -314,5 +314,5 @@ fn stray_frames_on_an_open_link_change_nothing() {
         world.link.handle_input(world.now, &frame);
     }
     assert_up_to_stay(&mut world);
-    assert_eq!(world.client.ups.len(), 1);
+    assert_eq!(world.client.ups, 1);
 }

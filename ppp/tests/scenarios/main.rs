@@ -4,7 +4,6 @@
 //! committed. So the peer here is plain state of the tests and shares no code with the automaton.
 
 mod bench;
-mod client;
 mod world;
 
 mod auth;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ppp::frame::Frame;
-use holdfast_ppp::packet::Packet;
+use holdfast_ppp::packet::{Packet, parse_options};
 use holdfast_ppp::{Cause, Link, LinkConfig, Ncp, OpenLink, Output, Secret, Transition, Verdict};
+use holdfast_ppp_client::Client;
 
-use crate::bench::{ACK, IPCP, IPV6CP, ipcp_config, ipv6cp_config, seconds};
-use crate::client::Client;
+use crate::bench::{ACK, IPCP, IPV6CP, LCP, REJECT, REQUEST, ipcp_config, ipv6cp_config, seconds};
 
 const LINE: Duration = Duration::from_millis(10);
 const RADIUS: Duration = Duration::from_millis(50);
@@ -43,7 +43,7 @@ pub struct World {
     pub up: bool,
     pub up6: bool,
     /// How often the client had come up when we last looked.
-    ups: usize,
+    ups: u32,
     config: Arc<LinkConfig>,
     seeds: u64,
     happenings: BTreeMap<(Duration, u64), Happening>,
@@ -55,7 +55,7 @@ impl World {
         let config = Arc::new(config);
         Self {
             link: Link::start(Duration::ZERO, config.clone(), None, 1),
-            client: Client::new(0xc11e_0001),
+            client: Client::full("User", "clientPass", 0xc11e_0001),
             now: Duration::ZERO,
             commit_delay: Some(Duration::ZERO),
             lose: Box::new(|_| false),
@@ -148,8 +148,8 @@ impl World {
                 self.after(LINE, Happening::ToServer(octets));
             }
         }
-        if self.client.ups.len() > self.ups {
-            self.ups = self.client.ups.len();
+        if self.client.ups > self.ups {
+            self.ups = self.client.ups;
             assert!(
                 self.row.is_some(),
                 "a client has come up that the table does not know"
@@ -209,6 +209,9 @@ impl World {
     fn check_frame(&self, octets: &[u8]) {
         let frame = Frame::parse(octets).unwrap();
         let packet = Packet::parse(frame.information).unwrap();
+        if matches!((frame.protocol, packet.code), (LCP | IPCP, REQUEST..=REJECT)) {
+            parse_options(packet.data).unwrap();
+        }
         if matches!((frame.protocol, packet.code), (IPCP | IPV6CP, ACK)) {
             let row = self
                 .row

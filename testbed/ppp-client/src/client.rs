@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::packet::{ConfigOption, Packet, encode_options, parse_options};
+use md5::{Digest, Md5};
 
 use super::encrypted::Encrypted;
+use crate::mschap;
 
 const CHAP: u16 = 0xc223;
 const CCP: u16 = 0x80fd;
@@ -23,6 +25,7 @@ const NAK: u8 = 3;
 const REJECT: u8 = 4;
 const TERMINATE: u8 = 5;
 const TERMINATE_ACK: u8 = 6;
+const PROTOCOL_REJECT: u8 = 8;
 const ECHO_REQUEST: u8 = 9;
 const ECHO_REPLY: u8 = 10;
 
@@ -77,13 +80,18 @@ pub enum Event {
 pub struct Client {
     /// The user name that it authenticates with.
     pub name: Vec<u8>,
-    magic: u32,
+    password: &'static str,
+    pub magic: u32,
+    /// Whether it was created by [`Self::full`].
+    is_full: bool,
     lcp: Layer,
     ipcp: Layer,
-    /// Whether it negotiates IPV6CP too. That has no timer here, and does not count for [`Self::is_up`].
+    ipv6cp: Layer,
+    ipv6cp_again_at: Option<Duration>,
+    /// Whether it negotiates IPV6CP too. That does not count for [`Self::is_up`].
     pub wants_ipv6: bool,
     /// The protocol by which the server wants it to authenticate.
-    method: Option<u16>,
+    method: Vec<u8>,
     encrypted: Option<Box<Encrypted>>,
     authenticated: bool,
     options: Vec<ConfigOption>,
@@ -112,11 +120,15 @@ impl Client {
     pub fn new(name: &str, magic: u32) -> Self {
         Self {
             name: name.into(),
+            password: "pw",
             magic,
+            is_full: false,
             lcp: Layer::default(),
             ipcp: Layer::default(),
+            ipv6cp: Layer::default(),
+            ipv6cp_again_at: None,
             wants_ipv6: false,
-            method: None,
+            method: Vec::new(),
             encrypted: None,
             authenticated: false,
             options: vec![ConfigOption::new(3, [0; 4])],
@@ -131,6 +143,24 @@ impl Client {
             out: Vec::new(),
             events: Vec::new(),
         }
+    }
+
+    /// A client that exercises more of the negotiation, and never gives up. It also asks for compression and DNS servers,
+    /// retransmits or rejects IPV6CP, and gives each PAP request a new identifier. It answers CHAP-MD5 and MS-CHAPv2
+    /// without MPPE, and never repeats a CHAP Response.
+    pub fn full(name: &str, password: &'static str, magic: u32) -> Self {
+        let options = [(2, [0, 0x2d, 15, 1]), (3, [0; 4]), (129, [0; 4]), (131, [0; 4])];
+        Self {
+            password,
+            is_full: true,
+            options: options.map(|(kind, value)| ConfigOption::new(kind, value)).into(),
+            ..Self::new(name, magic)
+        }
+    }
+
+    /// Whether IPV6CP is open.
+    pub fn has_ipv6(&self) -> bool {
+        self.ipv6cp.is_open()
     }
 
     /// Whether the interface is up.
@@ -161,8 +191,9 @@ impl Client {
 
     /// As the server said; unspecified before.
     pub fn address(&self) -> Ipv4Addr {
-        let octets: [u8; 4] = self.options[0].value.as_slice().try_into().unwrap_or_default();
-        Ipv4Addr::from(octets)
+        let option = self.options.iter().find(|option| option.kind == 3);
+        let octets = option.and_then(|option| <[u8; 4]>::try_from(&option.value[..]).ok());
+        octets.unwrap_or_default().into()
     }
 
     /// Starts LCP, for the first time or anew.
@@ -173,7 +204,8 @@ impl Client {
             id: self.lcp.id.wrapping_add(1),
             ..Layer::default()
         };
-        let options = [&[1, 4, 5, 0xd4, 5, 6][..], &self.magic.to_be_bytes()].concat();
+        let compression: &[u8] = if self.is_full { &[7, 2, 8, 2] } else { &[] };
+        let options = [&[1, 4, 5, 0xd4, 5, 6][..], &self.magic.to_be_bytes(), compression].concat();
         self.ask(now, LCP, self.lcp.id, &options);
     }
 
@@ -191,6 +223,13 @@ impl Client {
             self.take_down(Fall::Wanted);
             self.dial(now);
         }
+    }
+
+    /// Asks to renegotiate IPCP alone.
+    pub fn redo_ipcp(&mut self, now: Duration) {
+        self.take_down(Fall::Wanted);
+        self.ipcp.acking = false;
+        self.ask_ipcp(now);
     }
 
     /// Asks whether the server is there.
@@ -230,7 +269,8 @@ impl Client {
 
     /// When [`Self::handle_timeout`] has something to do.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.asking.again_at.into_iter().chain(self.next_ping()).min()
+        let timers = [self.asking.again_at, self.ipv6cp_again_at, self.next_ping()];
+        timers.into_iter().flatten().min()
     }
 
     fn next_ping(&self) -> Option<Duration> {
@@ -248,10 +288,19 @@ impl Client {
         if self.next_ping().is_some_and(|at| now >= at) {
             self.ping(now);
         }
-        if self.asking.again_at.is_none_or(|at| now < at) {
-            return;
+        if self.asking.again_at.is_some_and(|at| now >= at) {
+            self.retransmit(now);
         }
-        if self.asking.tries == TRIES {
+        if self.ipv6cp_again_at.is_some_and(|at| now >= at) {
+            self.send_ipv6cp_request(now);
+        }
+    }
+
+    fn retransmit(&mut self, now: Duration) {
+        if self.is_full && self.asking.frame.starts_with(&frame::encode(PAP, &[])) {
+            return self.ask_pap(now);
+        }
+        if self.asking.tries == TRIES && !self.is_full {
             self.asking.again_at = None;
             self.gave_up = true;
             return self.events.push(Event::Over);
@@ -278,10 +327,12 @@ impl Client {
         match frame.protocol {
             LCP => self.handle_lcp(now, &packet),
             // An answer of before a renegotiation is none.
-            PAP if self.lcp.is_open() && packet.code == ACK && packet.id == self.lcp.id => {
+            PAP if self.lcp.is_open() && packet.code == ACK && (self.is_full || packet.id == self.lcp.id) => {
                 self.enter_network(now)
             }
-            CHAP if self.lcp.is_open() && !self.authenticated => self.handle_chap(now, &packet),
+            CHAP if self.lcp.is_open() && (self.is_full || !self.authenticated) => {
+                self.handle_chap(now, &packet)
+            }
             CCP if self.authenticated => {
                 let answers = self
                     .encrypted
@@ -294,8 +345,9 @@ impl Client {
                 .as_ref()
                 .is_some_and(|encrypted| !encrypted.mppe.is_open()) => {}
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
-            IPV6CP if self.authenticated && self.wants_ipv6 && packet.code == REQUEST => {
-                self.answer(IPV6CP, ACK, packet.id, packet.data);
+            IPV6CP if self.authenticated && self.wants_ipv6 => self.handle_ipv6cp(now, &packet),
+            IPV6CP if self.authenticated && self.is_full => {
+                self.answer(LCP, PROTOCOL_REJECT, 1, &IPV6CP.to_be_bytes())
             }
             _ => {}
         }
@@ -305,10 +357,22 @@ impl Client {
         const CHALLENGE: u8 = 1;
         const RESPONSE: u8 = 2;
         const SUCCESS: u8 = 3;
+        const MD5: u8 = 5;
         let is_proof = |encrypted: &Encrypted| {
             encrypted.id == packet.id && packet.data.starts_with(encrypted.proof.as_bytes())
         };
         match packet.code {
+            CHALLENGE if self.is_full => {
+                let challenge: &[u8; 16] = packet.data[1..].first_chunk().expect("a challenge has 16 bytes");
+                let value = match self.method[2] {
+                    MD5 => Md5::digest([&[packet.id], self.password.as_bytes(), challenge].concat()).to_vec(),
+                    _ => mschap::answer(challenge, &[9; 16], &self.name, self.password)
+                        .response
+                        .into(),
+                };
+                let data = [&[value.len() as u8], &value[..], &self.name].concat();
+                self.answer(CHAP, RESPONSE, packet.id, &data);
+            }
             CHALLENGE => {
                 if let Some((encrypted, data)) =
                     Encrypted::respond(packet.id, packet.data, &self.name, self.magic)
@@ -317,7 +381,9 @@ impl Client {
                     self.repeat(now, encode(CHAP, RESPONSE, packet.id, &data));
                 }
             }
-            SUCCESS if self.encrypted.as_deref().is_some_and(is_proof) => self.enter_network(now),
+            SUCCESS if self.is_full || self.encrypted.as_deref().is_some_and(is_proof) => {
+                self.enter_network(now)
+            }
             _ => {}
         }
     }
@@ -343,8 +409,7 @@ impl Client {
                 self.lcp_requests += 1;
                 let options = parse_options(packet.data).unwrap_or_default();
                 let method = options.iter().find(|option| option.kind == 3);
-                self.method =
-                    method.and_then(|option| Some(u16::from_be_bytes(*option.value.first_chunk()?)));
+                self.method = method.map_or(Vec::new(), |option| option.value.clone());
                 self.lcp.acking = true;
                 self.answer(LCP, ACK, packet.id, packet.data);
                 self.lcp_may_be_open(now);
@@ -382,16 +447,25 @@ impl Client {
             id: self.ipcp.id,
             ..Layer::default()
         };
-        match self.method {
+        (self.ipv6cp.acked, self.ipv6cp.acking, self.ipv6cp_again_at) = (false, false, None);
+        match self.method.first_chunk().copied().map(u16::from_be_bytes) {
             // The server sends the Challenge.
             Some(CHAP) => {}
-            Some(_) => {
-                self.pap_requests += 1;
-                let data = [&[self.name.len() as u8], &self.name[..], &[2], b"pw"].concat();
-                self.ask(now, PAP, self.lcp.id, &data);
-            }
+            Some(_) => self.ask_pap(now),
             None => self.enter_network(now),
         }
+    }
+
+    fn ask_pap(&mut self, now: Duration) {
+        self.pap_requests += 1;
+        let id = if self.is_full {
+            self.pap_requests as u8
+        } else {
+            self.lcp.id
+        };
+        let fields =
+            [&self.name, self.password.as_bytes()].map(|field| [&[field.len() as u8], field].concat());
+        self.ask(now, PAP, id, &fields.concat());
     }
 
     fn enter_network(&mut self, now: Duration) {
@@ -399,9 +473,41 @@ impl Client {
             self.authenticated = true;
             self.ask_ipcp(now);
             if self.wants_ipv6 {
-                let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
-                self.answer(IPV6CP, REQUEST, self.ipcp.id, &interface_id);
+                self.ask_ipv6cp(now);
             }
+        }
+    }
+
+    fn ask_ipv6cp(&mut self, now: Duration) {
+        let id = if self.is_full {
+            self.ipv6cp.id.wrapping_add(1)
+        } else {
+            self.ipcp.id
+        };
+        self.ipv6cp = Layer {
+            id,
+            ..Layer::default()
+        };
+        self.send_ipv6cp_request(now);
+    }
+
+    fn send_ipv6cp_request(&mut self, now: Duration) {
+        let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
+        self.answer(IPV6CP, REQUEST, self.ipv6cp.id, &interface_id);
+        self.ipv6cp_again_at = self.is_full.then_some(now + REPEAT);
+    }
+
+    fn handle_ipv6cp(&mut self, now: Duration, packet: &Packet<'_>) {
+        match packet.code {
+            REQUEST => {
+                if self.is_full && self.ipv6cp.is_open() {
+                    self.ask_ipv6cp(now);
+                }
+                self.ipv6cp.acking = true;
+                self.answer(IPV6CP, ACK, packet.id, packet.data);
+            }
+            ACK if packet.id == self.ipv6cp.id => (self.ipv6cp.acked, self.ipv6cp_again_at) = (true, None),
+            _ => {}
         }
     }
 
@@ -428,9 +534,12 @@ impl Client {
                 self.ipcp_may_be_open(now);
             }
             NAK | REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {
-                let answers = parse_options(packet.data).unwrap_or_default();
-                if let Some(address) = answers.iter().find(|option| option.kind == 3) {
-                    self.options[0].value.clone_from(&address.value);
+                for answer in parse_options(packet.data).unwrap_or_default() {
+                    if packet.code == REJECT && self.is_full {
+                        self.options.retain(|own| own.kind != answer.kind);
+                    } else if let Some(own) = self.options.iter_mut().find(|own| own.kind == answer.kind) {
+                        *own = answer;
+                    }
                 }
                 self.ask_ipcp(now);
             }
