@@ -3,43 +3,44 @@
 use std::net::Ipv4Addr;
 
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::{CallEnd, SessionId};
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{Site, stop_all, text};
 
 /// The user of call 1 of a LAC's tunnel 1.
 const FIRST: &str = "[[user]]\nname = \"257\"\npassword = \"pw\"\n";
 
-fn caller(site: &Site, node: u8) -> Caller {
-    let mut caller = Caller::new(&site.address(node), 1);
+fn caller(site: &Site, node: u8) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
 
-fn address_of(caller: &Caller, call: SessionId) -> Ipv4Addr {
+fn address_of(caller: &ConnectedLac, call: SessionId) -> Ipv4Addr {
     caller.lac.line.calls[&call].client.address()
 }
 
-fn dial(caller: &mut Caller, call: u16) -> Ipv4Addr {
+fn dial(caller: &mut ConnectedLac, call: u16) -> Ipv4Addr {
     let call = caller.place_call(call);
     until_up(caller, call);
     address_of(caller, call)
 }
 
-fn until_up(caller: &mut Caller, call: SessionId) {
+fn until_up(caller: &mut ConnectedLac, call: SessionId) {
     caller.until("the subscriber is up", |caller| {
         caller.lac.line.calls[&call].client.is_up()
     });
 }
 
-fn until_over(caller: &mut Caller, call: SessionId) {
+fn until_over(caller: &mut ConnectedLac, call: SessionId) {
     caller.until("the call is cleared", |caller| caller.lac.line.calls[&call].over);
 }
 
 /// The same while the subscribers of another line answer.
-fn until_over_beside(caller: &mut Caller, call: SessionId, other: &mut Caller) {
+fn until_over_beside(caller: &mut ConnectedLac, call: SessionId, other: &mut ConnectedLac) {
     caller.until("the call is cleared", |caller| {
         other.turn();
         caller.lac.line.calls[&call].over
@@ -73,7 +74,7 @@ fn s_153_an_address_that_is_in_use_is_kept_or_taken_over_as_the_policy_says() {
     let mut of_258 = caller(&site, 1);
     let address = dial(&mut of_258, 2);
     let his = SessionId::new(2).expect("not zero");
-    let refused = |node: u8, other: &mut Caller| {
+    let refused = |node: u8, other: &mut ConnectedLac| {
         let mut caller = caller(&site, node);
         let call = caller.place_call(1);
         until_over_beside(&mut caller, call, other);
@@ -139,7 +140,7 @@ fn who_comes_back_gets_his_address_again_after_a_takeover_and_after_a_restart_of
     stop_all(daemons, Signal::SIGKILL);
 
     let _daemons = site.start_three();
-    let mut third = Caller::new(&site.address(3), 2);
+    let mut third = connect_lac(&site.address(3), 2);
     third.until("the tunnel is up", |caller| caller.lac.established);
     assert_ne!(dial(&mut third, 9), address);
     let mut fourth = caller(&site, 3);

@@ -2,9 +2,10 @@
 
 use holdfast::api::{AggregateUse, StatusReport};
 use holdfast::call::echo_request;
+use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{Site, text};
 
 const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
@@ -19,7 +20,7 @@ fn upstream(site: &Site, node: u8) -> Option<(AggregateUse, bool)> {
 }
 
 /// Sends far more than the aggregate's rate until something happens.
-fn flood_until(caller: &mut Caller, what: &str, mut happens: impl FnMut() -> bool) {
+fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() -> bool) {
     caller.until(what, |caller| {
         let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
         for _ in 0..40 {
@@ -40,7 +41,7 @@ fn flood_until(caller: &mut Caller, what: &str, mut happens: impl FnMut() -> boo
 fn a_reload_limits_existing_sessions_and_every_node_knows_the_bottleneck() {
     let site = Site::new();
     let daemons = site.start_three();
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());

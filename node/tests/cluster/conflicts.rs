@@ -2,16 +2,17 @@
 
 use holdfast_host::process::Process;
 use holdfast_lab::caller::Call;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET, Server};
 use crate::site::Site;
 
 /// Three nodes, and a LAC at each of the first two.
 struct Bed {
-    lacs: [Caller; 2],
+    lacs: [ConnectedLac; 2],
     calls: u16,
     _daemons: [Process; 3],
     _radius: Server,
@@ -43,7 +44,7 @@ impl Bed {
         }
         let daemons = site.start_three();
         let lacs = [1, 2].map(|node| {
-            let mut caller = Caller::new(&site.address(node), node.into());
+            let mut caller = connect_lac(&site.address(node), node.into());
             caller.until("the tunnel is up", |caller| caller.lac.established);
             caller
         });
@@ -76,11 +77,11 @@ impl Bed {
         let begun = std::time::Instant::now();
         while !happens(self) {
             assert!(
-                begun.elapsed() < crate::site::PATIENCE,
+                begun.elapsed() < holdfast_host::process::PATIENCE,
                 "{what}: {}",
                 self.site.logs()
             );
-            self.lacs.iter_mut().for_each(Caller::turn);
+            self.lacs.iter_mut().for_each(ConnectedLac::turn);
         }
     }
 

@@ -3,26 +3,27 @@
 use std::process::{Child, Stdio};
 
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{CALLS, Site, member, others, text};
 
 /// A machine that is too busy to let PPP finish within three seconds gets another chance so often.
 const ATTEMPTS: usize = 10;
 
 /// A LAC whose tunnel belongs to a node, with a subscriber who is online.
-fn caller(site: &Site, node: u8) -> Caller {
-    let mut caller = Caller::new(&site.address(node), 1);
+fn caller(site: &Site, node: u8) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = caller.place_call(1);
     until_up(&mut caller, first);
     caller
 }
 
-fn until_up(caller: &mut Caller, call: SessionId) {
+fn until_up(caller: &mut ConnectedLac, call: SessionId) {
     caller.until("the subscriber is online", |caller| {
         let call = caller.lac.call(call);
         assert!(!call.over, "{:?}", call.end);
@@ -31,7 +32,7 @@ fn until_up(caller: &mut Caller, call: SessionId) {
 }
 
 /// A call whose PPP has begun, and whose subscriber then falls silent.
-fn begin_call(caller: &mut Caller, call: u16) -> SessionId {
+fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
     let call = caller.place_call(call);
     caller.silent = Some(call);
     caller.until("the node has begun PPP", |caller| {
@@ -64,7 +65,7 @@ fn succeeds(site: &Site, order: Child) -> Value {
 }
 
 /// Until the node that is drained has given away what nothing is under way in.
-fn until_rest_has_gone(site: &Site, caller: &mut Caller, node: u8) {
+fn until_rest_has_gone(site: &Site, caller: &mut ConnectedLac, node: u8) {
     caller.until("the other groups have gone", |_| {
         let groups = member(&site.status(node), node, "groups").as_u64();
         groups.is_some_and(|groups| groups <= 1)
@@ -106,7 +107,7 @@ fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
     caller.send_to(&site.address(2));
     let stopping = daemons.remove(0);
     let mut placed = 2..=CALLS;
-    let place = |caller: &mut Caller, calls: usize, placed: &mut std::ops::RangeInclusive<u16>| {
+    let place = |caller: &mut ConnectedLac, calls: usize, placed: &mut std::ops::RangeInclusive<u16>| {
         for call in placed.take(calls) {
             caller.place_call(call);
         }
@@ -211,7 +212,7 @@ fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     let mut earlier = caller(&site, 1);
     let address = earlier.lac.first().client.address();
     // Another LAC, with a subscriber of the same name.
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = begin_call(&mut caller, 2);
     let drain = drain(&site, 2, 1);

@@ -10,7 +10,7 @@ use holdfast_protocol::avp::ResultCode;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::data::Line;
 use crate::radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
 use crate::site::{POOL, SECRET, Site, stop_all, text};
@@ -64,7 +64,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     }
     let _next = start_next(&site, NEXT_POOL);
     let cluster = site.start_three();
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     for call in 1..=3 {
         caller.place_call(call);

@@ -6,10 +6,11 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_planted_bugs::table_panic::VARIABLE;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::line::Line;
 use crate::site::{POOL, Site, member, text};
 
@@ -22,8 +23,8 @@ pub fn start_faulty(site: &Site, node: u8, place: &str) -> Process {
 }
 
 /// Places the fatal call at node 1, and waits until these nodes have panicked.
-pub fn trigger(site: &Site, nodes: &[u8]) -> Caller {
-    let mut caller = Caller::new(&site.address(1), 2);
+pub fn trigger(site: &Site, nodes: &[u8]) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the tables have panicked", |_| {

@@ -1,15 +1,17 @@
 //! A LAC with one subscriber, which speaks to whichever node it is led to, as behind an anycast address.
 
-use crate::caller::Caller;
+use holdfast_lab::caller::ConnectedLac;
+
+use crate::caller::connect_lac;
 use crate::site::Site;
 
 /// See the module.
-pub struct Line(Caller);
+pub struct Line(ConnectedLac);
 
 impl Line {
     /// Dials a node with tunnel id `tunnel`, 1 or 2.
     pub fn dial(site: &Site, node: u8, tunnel: u16) -> Self {
-        let mut caller = Caller::new(&site.address(node), tunnel);
+        let mut caller = connect_lac(&site.address(node), tunnel);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(1);
         Self(caller)

@@ -2,10 +2,11 @@
 
 use holdfast::api::SessionInfo;
 use holdfast::call::echo_request;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::Speeds;
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{Site, text};
 
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
@@ -18,7 +19,7 @@ pub fn session(site: &Site, node: u8) -> SessionInfo {
 }
 
 /// Full-size packets have 50 bytes of overhead.
-fn until_rates(caller: &mut Caller, site: &Site, node: u8, on_line: Speeds) {
+fn until_rates(caller: &mut ConnectedLac, site: &Site, node: u8, on_line: Speeds) {
     let expected = [on_line.tx, on_line.rx].map(|rate| rate * 1_492 / 1_542);
     caller.until("the rate limits follow the line", |_| {
         let session = session(site, node);
@@ -36,7 +37,7 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
             file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY
         });
     }
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let call = caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
@@ -51,7 +52,7 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
         },
     );
 
-    let report = |caller: &mut Caller, tx, rx| {
+    let report = |caller: &mut ConnectedLac, tx, rx| {
         let connection = &mut caller.lac.line.connection;
         connection
             .report_speeds(call, Speeds { tx, rx })

@@ -2,17 +2,18 @@
 
 mod billing;
 
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET, Server};
 use crate::site::{POOL, Site};
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
 /// Dials as user 257, and returns once the subscriber is online or rejected. `online` keeps answering meanwhile.
-fn dial(site: &Site, node: u8, mut online: Option<&mut Caller>) -> Caller {
-    let mut caller = Caller::new(&site.address(node), 1);
+fn dial(site: &Site, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(CALL.get());
     caller.until("the login is decided", |caller| {
@@ -22,7 +23,7 @@ fn dial(site: &Site, node: u8, mut online: Option<&mut Caller>) -> Caller {
     caller
 }
 
-fn is_up(caller: &Caller) -> bool {
+fn is_up(caller: &ConnectedLac) -> bool {
     let call = &caller.lac.line.calls[&CALL];
     call.client.is_up() && !call.over
 }

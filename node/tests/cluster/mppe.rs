@@ -7,9 +7,10 @@ use std::process::Stdio;
 use holdfast::call::echo_request;
 use holdfast::dataplane::mppe::BLOCK;
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{Site, text};
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
@@ -26,8 +27,8 @@ fn require_mppe(site: &Site) {
     }
 }
 
-fn dial(site: &Site) -> Caller {
-    let mut caller = Caller::new(&site.address(1), 1);
+fn dial(site: &Site) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
@@ -35,7 +36,7 @@ fn dial(site: &Site) -> Caller {
 }
 
 /// Sends one ping, and returns the number of all answers so far.
-fn ping(caller: &mut Caller) -> u64 {
+fn ping(caller: &mut ConnectedLac) -> u64 {
     let call = caller.lac.line.calls.values_mut().next().expect("a call");
     assert!(call.client.is_up(), "{call:?}");
     let frame = call
@@ -45,7 +46,7 @@ fn ping(caller: &mut Caller) -> u64 {
     call.client.mppe().expect("MS-CHAPv2 was used").1
 }
 
-fn ping_through(caller: &mut Caller, site: &Site, node: u8, answers: u64) {
+fn ping_through(caller: &mut ConnectedLac, site: &Site, node: u8, answers: u64) {
     caller.send_to(&site.address(node));
     let before = ping(caller);
     caller.until("pings are answered", |caller| ping(caller) >= before + answers);

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use holdfast_ppp_client::Client;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET, Server};
 use crate::site::{Site, text};
 
@@ -19,7 +19,7 @@ fn json_has_names_as_sent_and_each_finds_its_session_again() {
     site.edit(1, |text| {
         format!("{text}[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n")
     });
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let long = "x".repeat(253);
     let users = ["d'arcy", "jürgen", r"CORP\kim", "=1+1", "a\u{1b}[2J", &long];

@@ -2,12 +2,13 @@
 
 use holdfast::api::{SessionInfo, StatusReport};
 use holdfast::call::echo_request;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::finalize::run_previous_release;
 use crate::radius::{SECRET, Server};
 use crate::site::{POOL, Site, stop_all, text};
@@ -19,7 +20,7 @@ const BOB: &str = "bob+203.0.113.11/24";
 /// A LAC at node 1.
 struct Bed<'a> {
     site: &'a Site,
-    caller: Caller,
+    caller: ConnectedLac,
     calls: u16,
 }
 
@@ -53,7 +54,7 @@ fn session(site: &Site, node: u8, user: &str) -> Option<SessionInfo> {
 
 impl<'a> Bed<'a> {
     fn new(site: &'a Site) -> Self {
-        let mut caller = Caller::new(&site.address(1), 1);
+        let mut caller = connect_lac(&site.address(1), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         Self {
             site,

@@ -6,7 +6,7 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{POOL, Site, text};
 
 /// Latin-1, so not UTF-8, and how an operator types it.
@@ -15,7 +15,7 @@ const TYPED: &str = r"j\x{fc}rgen@isp.example";
 
 /// Places a call at node 1, and hangs up if the user gets online. Returns whether that happened.
 fn call(site: &Site, user: &[u8]) -> bool {
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let id = caller.place_call(1);
     caller.lac.call(id).client.name = user.to_vec();

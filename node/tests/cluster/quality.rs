@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use holdfast::api::{SeriesReport, SessionInfo};
+use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{POOL, Site, others, text};
 
 const ECHO_REQUEST: [u8; 5] = [0xff, 3, 0xc0, 0x21, 9];
@@ -20,7 +21,11 @@ type Probes = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
 
 /// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each probe. The
 /// CPEs answer no keepalives.
-fn dial(mut caller: Caller, calls: u16, cpe: fn(u16, usize) -> Option<Duration>) -> (Caller, Probes) {
+fn dial(
+    mut caller: ConnectedLac,
+    calls: u16,
+    cpe: fn(u16, usize) -> Option<Duration>,
+) -> (ConnectedLac, Probes) {
     let probes = Probes::default();
     let seen = probes.clone();
     caller.impair = Box::new(move |call, frame| match frame.strip_prefix(&ECHO_REQUEST) {
@@ -38,13 +43,13 @@ fn dial(mut caller: Caller, calls: u16, cpe: fn(u16, usize) -> Option<Duration>)
     (caller, probes)
 }
 
-fn place(caller: &mut Caller, call: u16) {
+fn place(caller: &mut ConnectedLac, call: u16) {
     let id = caller.place_call(call);
     caller.until("the call is online", |caller| caller.lac.call(id).client.is_up());
 }
 
 /// Serves the line until a call has had so many more probes from a node.
-fn probed_by(caller: &mut Caller, probes: &Probes, (call, node): (u16, u8), more: usize) {
+fn probed_by(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8), more: usize) {
     let count = || {
         probes
             .lock()
@@ -57,7 +62,7 @@ fn probed_by(caller: &mut Caller, probes: &Probes, (call, node): (u16, u8), more
 }
 
 /// Runs a command while the line is served, so that its replies are not delayed.
-fn ask(site: &Site, caller: &mut Caller, node: u8, command: &str) -> String {
+fn ask(site: &Site, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
     let file = format!("{node}.toml");
     let args: Vec<&str> = command.split(' ').chain(["--config", &file]).collect();
     let output = std::thread::scope(|scope| {
@@ -69,7 +74,12 @@ fn ask(site: &Site, caller: &mut Caller, node: u8, command: &str) -> String {
 }
 
 /// A user's session, and the probes, losses and replies of its line.
-fn session(site: &Site, caller: &mut Caller, node: u8, user: u16) -> (SessionInfo, [u64; 3], Option<u64>) {
+fn session(
+    site: &Site,
+    caller: &mut ConnectedLac,
+    node: u8,
+    user: u16,
+) -> (SessionInfo, [u64; 3], Option<u64>) {
     let shown: Value =
         serde_json::from_str(&ask(site, caller, node, &format!("session {user} --json"))).unwrap_or_default();
     let series: SeriesReport = serde_json::from_value(shown["series"].clone()).unwrap_or_default();
@@ -89,7 +99,7 @@ fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
     let site = Site::new();
     site.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
     let _nodes = site.start_three();
-    let (mut caller, probes) = dial(Caller::new(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
+    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
     site.configure(1, &[1, 2, 3], POOL, "");
     assert!(ask(&site, &mut caller, 1, "reload").contains("probe_interval"));
     probed_by(&mut caller, &probes, (1, 1), 2);
@@ -104,7 +114,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
         4 => Some(DELAY),
         _ => None,
     };
-    let (mut caller, probes) = dial(Caller::new(&site.address(2), 1), 5, cpe);
+    let (mut caller, probes) = dial(connect_lac(&site.address(2), 1), 5, cpe);
     probed_by(&mut caller, &probes, (4, 2), 29);
     let mut said = String::new();
     caller.until("the loss is explained", |caller| {
@@ -172,7 +182,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
         session(&site, caller, 1, 260).1[2] >= before[2]
     });
 
-    let series = |caller: &mut Caller, user: u16| {
+    let series = |caller: &mut ConnectedLac, user: u16| {
         let export: Value = serde_json::from_str(&ask(&site, caller, 1, &format!("export {user}"))).unwrap();
         export["series"].as_array().unwrap().len()
     };
@@ -191,7 +201,7 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
     let site = Site::new();
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
-    let (mut caller, probes) = dial(Caller::new(&site.address(1), 1), 2, cpe);
+    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 2, cpe);
     // Every member has had replies, so none takes the silence for a CPE that ignores echoes.
     for node in [1, 3, 2] {
         caller.send_to(&site.address(node));
@@ -212,8 +222,8 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
 }
 
 /// Dials so that the line's packets arrive at another node than its owner. Returns both.
-fn dial_beside_owner(site: &Site, sequencing: bool) -> (Caller, Probes, u8, u8) {
-    let mut caller = Caller::new(&site.address(1), 1);
+fn dial_beside_owner(site: &Site, sequencing: bool) -> (ConnectedLac, Probes, u8, u8) {
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.lac.line.sequencing = sequencing;
     let (mut caller, probes) = dial(caller, 1, |_, _| Some(Duration::ZERO));
     let owner = session(site, &mut caller, 1, 257).0.owner.get() as u8;
@@ -278,11 +288,12 @@ fn the_oldest_series_make_room_and_an_address_is_traced_to_its_holder() {
     });
     site.edit(1, |file| format!("{file}[quality]\nmegabytes = 1\n"));
 
-    let (mut caller, probes) = dial(Caller::new(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
+    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
     probed_by(&mut caller, &probes, (1, 1), 3);
     let (address, then) = (session(&site, &mut caller, 1, 257).0.address.unwrap(), now());
     probed_by(&mut caller, &probes, (1, 1), 3);
-    let holder = |caller: &mut Caller, at: u64| ask(&site, caller, 1, &format!("why {address} --at @{at}"));
+    let holder =
+        |caller: &mut ConnectedLac, at: u64| ask(&site, caller, 1, &format!("why {address} --at @{at}"));
     assert!(holder(&mut caller, then).contains(&format!("{address} belonged to \"257\".")));
     caller.hang_up(1);
     caller.until("the history has the session", |caller| {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use holdfast::call::echo_request;
+use holdfast_lab::caller::ConnectedLac;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::line_rate::session;
 use crate::site::Site;
 
@@ -15,7 +16,7 @@ const PINGS: u64 = 8;
 const REFILL: Duration = Duration::from_millis(300);
 
 /// Sends groups of pings until the session has dropped none of a group, or some.
-fn ping_until(caller: &mut Caller, site: &Site, are_dropped: bool) {
+fn ping_until(caller: &mut ConnectedLac, site: &Site, are_dropped: bool) {
     let mut before: Option<(u64, u64)> = None;
     caller.until("the burst is that of the rate mode", |caller| {
         let now = session(site, 1);
@@ -48,7 +49,7 @@ fn a_reload_changes_the_mode_of_an_existing_session() {
     let _daemons = site.start_three();
     let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| site.edit(node, change));
     edit(&|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());

@@ -2,22 +2,23 @@
 
 use std::net::UdpSocket;
 
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::{Secret, Settings};
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET, Server};
 use crate::site::{POOL, Site, text};
 
-fn until_explained(site: &Site, caller: &mut Caller, who: &str, reason: &str) {
+fn until_explained(site: &Site, caller: &mut ConnectedLac, who: &str, reason: &str) {
     caller.until(reason, |_| {
         text(&site.holdfast(&["why", who, "--config", "3.toml"]).stdout).contains(reason)
             && (1..=3).any(|node| site.log(node).contains(reason))
     });
 }
 
-fn connected(site: &Site) -> Caller {
-    let mut caller = Caller::new(&site.address(1), 1);
+fn connected(site: &Site) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
@@ -53,7 +54,7 @@ fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
         secret: Some(Secret::new("wrong")),
         ..Settings::default()
     };
-    let mut far = Caller::open(
+    let mut far = ConnectedLac::open(
         UdpSocket::bind("127.0.0.1:0").unwrap(),
         caller.target,
         3,
@@ -65,7 +66,7 @@ fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
     (1..=3).for_each(|node| site.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
     until_explained(
         &site,
-        &mut Caller::new(&site.address(1), 2),
+        &mut connect_lac(&site.address(1), 2),
         "someone",
         "tunnel limit reached",
     );

@@ -5,7 +5,7 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{POOL, Site, stop_all, text};
 
 /// Adds the extension to the session of user 257 while the node is stopped.
@@ -37,7 +37,7 @@ fn a_session_that_is_not_served_is_reported_and_can_be_disconnected() {
     site.configure(1, &[1], POOL, "");
     let daemon = site.start(1);
     site.until_whole(1, &[1]);
-    let mut caller = Caller::new(&site.address(1), 1);
+    let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let calls = [1, 2].map(|number| caller.place_call(number));
     caller.until("both are online", |caller| {

@@ -10,13 +10,14 @@ use std::time::Duration;
 use holdfast::aaa::radius::dictionary::Code;
 use holdfast::aaa::radius::{Builder, Packet};
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use nix::sys::signal::Signal;
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET as RADIUS_SECRET, Server};
 use crate::site::{POOL, SECRET, Site, text};
 
@@ -114,7 +115,7 @@ impl Desk {
     }
 }
 
-fn online(caller: &mut Caller, call: u16) -> SessionId {
+fn online(caller: &mut ConnectedLac, call: u16) -> SessionId {
     let call = caller.place_call(call);
     caller.until("the subscriber is online", |caller| {
         caller.lac.call(call).client.is_up()
@@ -153,7 +154,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     assert!(!desk.call("ada", "pw", SECRET, "stranger-9").status.success());
     assert!(!desk.call("ada", "pw", "another secret", "bng-2").status.success());
 
-    let mut caller = Caller::new(&desk.site.address(1), 1);
+    let mut caller = connect_lac(&desk.site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let mute = caller.place_call(100);
     caller.until("it authenticates", |caller| {
@@ -220,7 +221,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     for call in 1..=LINES {
         caller.hang_up(call);
     }
-    let mut other = Caller::new(&desk.site.address(1), 2);
+    let mut other = connect_lac(&desk.site.address(1), 2);
     other.until("the other tunnel is up", |other| other.lac.established);
     online(&mut other, 1);
     other.hang_up(1);
@@ -301,7 +302,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
 }
 
 /// Places a call of this user from a line with a circuit ID and a remote ID.
-fn dial(caller: &mut Caller, call: u16, user: &str) -> SessionId {
+fn dial(caller: &mut ConnectedLac, call: u16, user: &str) -> SessionId {
     let avp = |attribute, value: String| VendorAvp {
         vendor: VENDOR_ADSL_FORUM,
         attribute,
@@ -348,7 +349,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
     (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &sections));
     let _nodes = site.start_three();
     let desk = Desk { site };
-    let mut caller = Caller::new(&desk.site.address(1), 1);
+    let mut caller = connect_lac(&desk.site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {
         let call = dial(&mut caller, call, user);

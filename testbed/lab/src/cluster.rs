@@ -3,7 +3,7 @@
 
 pub mod ailments;
 pub mod bed;
-mod disks;
+pub mod disks;
 pub mod error;
 pub mod features;
 pub mod lines;

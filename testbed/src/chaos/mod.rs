@@ -21,12 +21,11 @@ use std::time::Duration;
 use holdfast_host::apt::install_missing;
 use holdfast_lab::caller::v3::Transport;
 use holdfast_lab::cluster::NEEDED;
-use holdfast_lab::cluster::bed::{ANYCAST, Bed, CORE, Settings};
-use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::node::{Member, Node, View};
+use holdfast_lab::cluster::bed::{Bed, Settings};
+use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::router::{Program, Routers};
 use holdfast_lab::cluster::stage::{ROUNDS, SOAK_SECONDS, Setting, Stage};
-use holdfast_lab::cluster::verdict::{Spread, Summary, Verdict};
+use holdfast_lab::cluster::verdict::{self, Summary, Verdict};
 use holdfast_lab::image::Image;
 use holdfast_lab::{cleanup, node_program};
 

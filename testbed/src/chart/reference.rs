@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::{fs, io};
 
 use holdfast::metrics::{Counter, Limit};
+use holdfast_host::toolchain::workspace;
 
 use crate::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
-use crate::toolchain::workspace;
 
 const GENERATED: &str = "`cargo testbed chart-schema` generates this page.";
 

@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_lab::caller::{self, v3};
-use holdfast_ppp_client::Client;
+use holdfast_ppp_client::{Client, Event as ClientEvent};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
@@ -431,7 +431,7 @@ impl Lac {
             let mut over = false;
             for event in std::mem::take(&mut call.client.events) {
                 match (event, self.line.connection.peer().tunnel, call.peer) {
-                    (caller::Event::Up(address), Some(tunnel), Some(session)) => {
+                    (ClientEvent::Up(address), Some(tunnel), Some(session)) => {
                         self.facts.push(Fact::ClientUp {
                             lac: self.number,
                             serial: call.serial,
@@ -440,13 +440,13 @@ impl Lac {
                             address,
                         });
                     }
-                    (caller::Event::Up(_), _, _) => {}
-                    (caller::Event::Down(why), _, _) => self.facts.push(Fact::ClientDown {
+                    (ClientEvent::Up(_), _, _) => {}
+                    (ClientEvent::Down(why), _, _) => self.facts.push(Fact::ClientDown {
                         lac: self.number,
                         serial: call.serial,
                         loss: why.into(),
                     }),
-                    (caller::Event::Over, _, _) => over = true,
+                    (ClientEvent::Over, _, _) => over = true,
                 }
             }
             let frames = std::mem::take(&mut call.client.out);
@@ -499,8 +499,8 @@ impl Lac {
         };
         let is_up = call.client.is_up();
         let before = call.client.events.into_iter().filter_map(|event| match event {
-            caller::Event::Down(why) => Some(Loss::from(why)),
-            caller::Event::Up(_) | caller::Event::Over => None,
+            ClientEvent::Down(why) => Some(Loss::from(why)),
+            ClientEvent::Up(_) | ClientEvent::Over => None,
         });
         for loss in before.chain(is_up.then_some(loss)) {
             self.facts.push(Fact::ClientDown {

@@ -11,12 +11,13 @@ use holdfast::aaa::radius::dictionary::{Code, attribute};
 use holdfast::aaa::radius::{Builder, Packet};
 use holdfast::lns::terminate_cause;
 use holdfast_host::process::{PATIENCE, Process};
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::Secret;
 use nix::sys::signal::Signal;
 
 use super::mocks::{Accepting, Lns};
 use super::sessions;
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::radius::{SECRET as RADIUS_SECRET, START, STOP, Server};
 use crate::site::{POOL, SECRET, Site, text};
 
@@ -44,8 +45,8 @@ fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
 }
 
-pub fn lac(site: &Site) -> Caller {
-    let mut caller = Caller::new(&site.address(4), 1);
+pub fn lac(site: &Site) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(4), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
@@ -79,7 +80,7 @@ impl Ordered {
     }
 
     /// Waits for the Stop of the first session.
-    fn terminate_cause(&self, caller: &mut Caller) -> Option<u32> {
+    fn terminate_cause(&self, caller: &mut ConnectedLac) -> Option<u32> {
         caller.until("the Stop is sent", |_| !self.accounting.heard(STOP).is_empty());
         self.accounting.heard(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
     }

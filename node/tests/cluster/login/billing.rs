@@ -4,11 +4,11 @@ use holdfast::aaa::radius::Builder;
 use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
 use holdfast::aaa::radius::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
-use crate::caller::Caller;
 use crate::forward::mocks::{Accepting, Lns};
 use crate::forward::peers::{self, lac, request, until_why_says};
 use crate::forward::sessions;
@@ -30,7 +30,7 @@ fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'sta
 }
 
 /// Dials until the call is up or cleared.
-fn dial(caller: &mut Caller, number: u16, user: &str) -> SessionId {
+fn dial(caller: &mut ConnectedLac, number: u16, user: &str) -> SessionId {
     let call = caller.place_call(number);
     caller.lac.call(call).client = Client::new(user, number.into());
     caller.until("the login is decided", |caller| {

@@ -7,8 +7,8 @@ use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::accounting::{INPUT_PACKETS, until_heard};
-use crate::caller::Caller;
+use crate::accounting::{INPUT_PACKETS, radius, until_heard};
+use crate::caller::connect_lac;
 use crate::data::{self, l2tp};
 use crate::line::Line;
 use crate::radius::{START, STOP, Server};
@@ -230,7 +230,7 @@ mod long {
 
     /// The address that a call of a new tunnel gets, if any.
     fn dial(site: &Site, node: u8, call: u16) -> Option<Ipv4Addr> {
-        let mut caller = Caller::new(&site.address(node), 1);
+        let mut caller = connect_lac(&site.address(node), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(call);
         caller.until("the login ends", |caller| {

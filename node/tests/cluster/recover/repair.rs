@@ -6,8 +6,8 @@ use std::process::{Command, Output, Stdio};
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, until_heard};
-use crate::caller::Caller;
+use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, radius, until_heard};
+use crate::caller::connect_lac;
 use crate::data;
 use crate::line::Line;
 use crate::radius::{START, STOP, Server};
@@ -61,7 +61,7 @@ fn make_standalone(site: &Site, server: &Server) {
 
 /// Opens a tunnel with one harmless call, and then places the call that makes these nodes panic.
 fn poison(site: &Site, nodes: &[u8]) {
-    let mut caller = Caller::new(&site.address(1), 2);
+    let mut caller = connect_lac(&site.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the subscriber is up", |caller| caller.lac.first().client.is_up());

@@ -14,11 +14,12 @@ use std::{fs, thread};
 
 use holdfast::web::credentials::{ITERATIONS_IF_RANDOM, hash_password, hash_token};
 use holdfast_host::process::PATIENCE;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 use serde_json::Value;
 use ureq::http::{Request, Response};
 
-use crate::caller::Caller;
+use crate::caller::connect_lac;
 use crate::site::{POOL, Site};
 
 /// There is an account with the name of each role.
@@ -177,12 +178,12 @@ fn ids(session: &Value) -> String {
 /// A LAC that a thread serves until it is dropped.
 struct Lac(mpsc::Sender<Step>);
 
-type Step = Box<dyn FnOnce(&mut Caller) + Send>;
+type Step = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
 impl Lac {
     fn new(site: &Site, node: u8, tunnel: u16) -> Self {
         let (mut caller, (sender, steps)) =
-            (Caller::new(&site.address(node), tunnel), mpsc::channel::<Step>());
+            (connect_lac(&site.address(node), tunnel), mpsc::channel::<Step>());
         caller.until("the tunnel is up", |caller| caller.lac.established);
         thread::spawn(move || {
             loop {
@@ -196,7 +197,7 @@ impl Lac {
         Self(sender)
     }
 
-    fn with<T: Send + 'static>(&self, step: impl FnOnce(&mut Caller) -> T + Send + 'static) -> T {
+    fn with<T: Send + 'static>(&self, step: impl FnOnce(&mut ConnectedLac) -> T + Send + 'static) -> T {
         let (sender, result) = mpsc::channel();
         self.0
             .send(Box::new(move |caller| _ = sender.send(step(caller))))

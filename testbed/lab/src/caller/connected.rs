@@ -4,6 +4,7 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::PATIENCE;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionId, Settings};
 
@@ -128,6 +129,24 @@ impl ConnectedLac {
     fn send(&self, datagram: &[u8]) {
         // As lost as any, if the node's process is gone.
         let _ = self.socket.send_to(datagram, self.target);
+    }
+
+    /// Sends to port 1701 of this address from now on.
+    pub fn send_to(&mut self, target: &str) {
+        self.target = format!("{target}:1701").parse().expect("an address");
+    }
+
+    /// Serves the line until something is so.
+    pub fn until(&mut self, what: &str, mut happens: impl FnMut(&mut Self) -> bool) {
+        let begun = Instant::now();
+        while !happens(self) {
+            assert!(
+                begun.elapsed() < PATIENCE,
+                "in vain: {what}: {:?}",
+                self.lac.line.calls
+            );
+            self.turn();
+        }
     }
 }
 

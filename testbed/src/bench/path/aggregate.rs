@@ -81,7 +81,7 @@ pub fn aggregate(program: &Path) -> Result<AggregateResult> {
     cores::pin(&cores.others)?;
     thread::scope(|scope| {
         scope.spawn(|| traffic.run());
-        let rows = phases(&mut bed, program, &traffic);
+        let rows = phases(&mut bed, &traffic);
         traffic.stop.store(true, Relaxed);
         rows.map(|rows| AggregateResult { rows })
     })
@@ -104,7 +104,7 @@ fn rates(rate: u32) -> String {
     format!("rate_up = '{rate}M'\nrate_down = '{rate}M'\n")
 }
 
-fn phases(bed: &mut Bed, program: &Path, traffic: &Traffic) -> Result<Vec<Row>> {
+fn phases(bed: &mut Bed, traffic: &Traffic) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     let mut phase = |name, rate, event: &mut dyn FnMut() -> Result<()>| -> Result<()> {
         let start = Instant::now();

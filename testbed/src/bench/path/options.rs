@@ -11,7 +11,7 @@ use holdfast_lab::{cleanup, l2tpns};
 
 use super::cell::{self, Sending};
 use super::results::{Document, FORMAT, Machine, Results, comparisons};
-use super::run::Plan;
+use super::run::{self, Plan};
 use super::server::Kind;
 use super::table;
 use super::udp::Times;

@@ -11,12 +11,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use catalogue::{case_id, cases};
+use holdfast_host::toolchain;
 
 use super::purity::{relative, sources};
 use super::unit::{self, TestRun};
 use super::{Context, Outcome};
-use catalogue::SCENARIOS;
+use catalogue::{case_id, cases};
 
 const HEAD: &str = "# Which test proves which case\n\n\
     Made by `cargo testbed scenarios --write` from the names of the test functions;\n\

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::command::own_program;
 use holdfast_lab::cluster::bed::FIRST_LAC;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::features::radius::LINES;
+use holdfast_lab::cluster::features::radius::{LINES, leases};
 use holdfast_lab::cluster::stage::Stage;
 use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
 
