@@ -119,7 +119,7 @@ impl DiskLog {
             places,
             ..
         } = found;
-        Ok(Self {
+        let mut log = Self {
             folder: folder.to_path_buf(),
             options,
             node_id,
@@ -138,7 +138,23 @@ impl DiskLog {
             job: None,
             recovery: found.recovery,
             _lock: lock,
-        })
+        };
+        if found.superseded {
+            log.void_earlier_entries(log.snapshot.index, log.snapshot.term)?;
+        }
+        Ok(log)
+    }
+
+    /// Writes an empty entry with the index and term of an installed snapshot. Recovery then discards all entries that
+    /// were written before it, and keeps all later ones, even if a crash has left the old segments on disk.
+    fn void_earlier_entries(&mut self, index: u64, term: u64) -> Result<(), LogError> {
+        let marker = Entry {
+            index,
+            term,
+            ..Entry::default()
+        };
+        self.write(Kind::Entry, &marker.encode_to_vec())?;
+        self.flush()
     }
 
     fn active(&mut self) -> &mut Segment {
@@ -488,7 +504,7 @@ impl LogStore for DiskLog {
         self.places = Places::after(&meta);
         self.octets_since_snapshot = 0;
         self.roll()?;
-        self.sync()?;
+        self.void_earlier_entries(meta.index, meta.term)?;
         for sealed in &mut self.sealed {
             sealed.last_index = 0;
         }

@@ -34,6 +34,8 @@ pub(super) struct Found {
     /// Octets of the entries behind the snapshot.
     pub(super) octets: u64,
     pub(super) recovery: Recovery,
+    /// The segments conflict with the snapshot, because a crash interrupted its installation.
+    pub(super) superseded: bool,
 }
 
 pub(super) fn segment_path(folder: &Path, number: u64) -> PathBuf {
@@ -344,6 +346,7 @@ impl Replay {
             spares,
             octets: self.octets,
             recovery,
+            superseded: self.superseded,
         })
     }
 }

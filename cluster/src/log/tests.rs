@@ -407,6 +407,31 @@ fn a_snapshot_from_the_leader_replaces_everything() {
     assert_eq!((log.snapshot().index, indexes(&log)), (1_000, vec![1_001]));
 }
 
+#[test]
+fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
+    let directory = TempDir::new().expect("a directory");
+    let mut log = fresh(directory.path());
+    append(&mut log, 1..=10);
+    let crashed = copy(directory.path());
+    let meta = SnapshotMeta {
+        index: 5,
+        term: 3,
+        members: members(),
+    };
+    log.install_snapshot(meta, table_at(5).image()).expect("installs");
+    // The crash leaves the new snapshot beside the old segment, whose entry 5 has another term.
+    let [from, to] = [&directory, &crashed].map(|it| super::snapshot_file::path(it.path(), 5));
+    fs::copy(from, to).expect("copies");
+
+    let mut log = open(crashed.path()).expect("opens");
+    assert_eq!(log.last_index(), 5);
+    log.append(&[entry(6, 3)]).expect("appends");
+    log.sync().expect("syncs");
+    drop(log);
+    let log = open(crashed.path()).expect("opens");
+    assert_eq!((indexes(&log), log.term(6)), (vec![6], Some(3)));
+}
+
 /// What a process leaves that is killed between any two calls of the log: nothing is flushed or closed.
 #[test]
 fn a_killed_process_leaves_all_it_synced() {
