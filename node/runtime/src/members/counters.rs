@@ -15,7 +15,7 @@ use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{Exchange, Peer, Plan, SUPPORTED_FROM, Scope};
 use crate::traffic::{Sums, reports};
 
-const LOG_TARGET: &str = "holdfast::members::counters";
+const LOG_TARGET: &str = "holdfast::table::incoming";
 
 /// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
 const FRAME_PAUSE: Duration = Duration::from_micros(500);
