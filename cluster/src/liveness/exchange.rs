@@ -20,8 +20,16 @@ impl Liveness {
             return;
         };
         self.peers.values_mut().for_each(|peer| peer.extend(lateness));
-        self.connected += lateness;
+        // A node that is already cut off must become the last resort on time, however slow it is. Otherwise it
+        // would begin ride-through as a preferred route, and discard calls that the majority can take.
+        if self.has_leader_and_quorum() {
+            self.connected += lateness;
+        }
         self.next_round = now;
+    }
+
+    fn has_leader_and_quorum(&self) -> bool {
+        self.is_alive(self.view.leader) && self.members.is_quorum(|node| self.is_alive(node))
     }
 
     /// One round: the same probe to everybody.
@@ -123,7 +131,7 @@ impl Liveness {
 
     /// Says when leader or quorum have been missing for long, and when they are back.
     pub(super) fn check_connected(&mut self, now: Duration) {
-        if self.is_alive(self.view.leader) && self.members.is_quorum(|node| self.is_alive(node)) {
+        if self.has_leader_and_quorum() {
             self.connected = now;
         }
         // With long timers, an election alone takes about one timeout.

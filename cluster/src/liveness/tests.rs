@@ -380,6 +380,15 @@ fn without_leader_or_quorum_for_two_seconds_it_is_lonely() {
 }
 
 #[test]
+fn a_stall_does_not_delay_the_report_of_a_quorum_that_was_already_lost() {
+    let mut liveness = one_of_three(2);
+    rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
+    assert!(!rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::Lonely(true)));
+    let after_stall = rounds(&mut liveness, 1_500 + LONELY_MS, 1_600 + LONELY_MS, &[], 2);
+    assert_eq!(after_stall, [Output::Lonely(true)]);
+}
+
+#[test]
 fn who_was_never_heard_has_two_seconds() {
     let mut liveness = one_of_three(1);
     assert_eq!(
