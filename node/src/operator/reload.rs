@@ -58,13 +58,14 @@ pub fn apply(
             room.sessions()
         ));
     }
-    configure_pools(shared, &config);
     let networks = PoolNetworks::of(&config);
     if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
-        needs_restart.push(
+        // Nothing is applied yet, so the next reload finds the same difference.
+        return Err(
             "pool: the session table is too busy to update the routed networks; reload again".to_owned(),
         );
     }
+    configure_pools(shared, &config);
     {
         let mut admission = shared
             .engine
