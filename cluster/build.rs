@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-/// The field that rows have in a build with `--cfg holdfast_next`: the stand-in for a later release, to test upgrades with.
+/// The extra row field of a build with `--cfg holdfast_next`, which imitates a future release for upgrade
+/// tests.
 const NEXT_FIELD: &str =
     "// Version of the table in which an owner last wrote the row.\n  uint32 written_in = 1000;\n";
 
-/// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a fully
-/// qualified name would also match the types nested in it.
+/// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a
+/// fully qualified name would also match the types nested in it.
 const EXTENSIBLE: &[&str] = &[
     "commands.ChangeSharedNetworks",
     "commands.ExtendedBatch",
@@ -50,15 +51,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         config.type_attribute(name, "#[non_exhaustive]");
     }
     config
-        // Few rows have one, and a table has many rows.
+        // Boxed to save memory: the table has many rows, and few of them have a site.
         .boxed(".holdfast.records.SessionRow.site")
-        // They can hold keys.
+        // These types can hold keys, which `Debug` must not print.
         .skip_debug([".holdfast.records.NcpRow", ".holdfast.records.ExtensionEntry"])
         .compile_fds(files)?;
     Ok(())
 }
 
-/// A folder with the records of the stand-in.
+/// Writes a copy of `records.proto` with `NEXT_FIELD` added, and returns its directory.
 fn next_records() -> Result<PathBuf, Box<dyn std::error::Error>> {
     let folder = PathBuf::from(env::var("OUT_DIR")?).join("next");
     let mut records = fs::read_to_string("proto/records.proto")?;

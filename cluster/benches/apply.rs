@@ -1,4 +1,4 @@
-//! What one change of the session table costs once it is committed: `cargo bench -p holdfast-cluster`.
+//! Benchmark of applying committed changes to the session table: `cargo bench -p holdfast-cluster`.
 
 use std::hint::black_box;
 
@@ -10,7 +10,7 @@ use holdfast_cluster::commands::{
 use holdfast_cluster::records::{SessionRow, SessionState, SocketAddress, TunnelRow, TunnelState};
 use holdfast_protocol::TunnelId;
 
-/// Changes in one entry of the log, as under load.
+/// Changes per log entry, typical of a loaded node.
 const BATCH: u32 = 64;
 const SESSIONS_PER_TUNNEL: u32 = 100;
 
@@ -22,7 +22,7 @@ fn entry(commands: Vec<Command>) -> CommandBatch {
     }
 }
 
-/// Applies and makes sure that nothing was refused.
+/// Applies the commands and asserts that all were accepted.
 fn apply(table: &mut Table, commands: Vec<Command>) {
     let index = table.applied() + 1;
     let mut effects = Vec::new();
@@ -85,7 +85,8 @@ fn next_revision(table: &Table, tunnel: u32) -> u64 {
     table.tunnel(id).expect("it was made").row().revision + 1
 }
 
-/// A table with so many sessions in tunnels of `each`; and the next revision of every tunnel.
+/// Builds a table with `sessions` sessions, `each` per tunnel. Also returns the next revision, which is the
+/// same for all tunnels.
 fn table(sessions: u32, each: u32) -> (Table, u64) {
     let mut table = Table::new();
     let take = Take {
@@ -118,7 +119,7 @@ fn raft_apply(criterion: &mut Criterion) {
     for sessions in [1_000, 100_000] {
         let each = SESSIONS_PER_TUNNEL.min(sessions / BATCH);
         let (mut table, mut revision) = table(sessions, each);
-        // Nothing but the revision moves, as when a HELLO is acknowledged.
+        // Only the revision changes, as when a HELLO is acknowledged.
         group.bench_function(
             BenchmarkId::new("one HELLO in each of 64 tunnels", sessions),
             |b| {

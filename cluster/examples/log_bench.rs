@@ -1,7 +1,8 @@
-//! Commands a second through a single node's replica, each made durable by fdatasync before its verdict; memory of
-//! a large table; the time that taking an image keeps the table busy.
+//! Benchmark of the Raft log and the session table. It measures commands per second on a standalone node
+//! (each made durable with fdatasync before its result), the memory use of a large table, and how long taking
+//! a snapshot image blocks the table.
 //!
-//! `cargo run --release -p holdfast-cluster --example log_bench -- <folder on the disk to be measured>`
+//! `cargo run --release -p holdfast-cluster --example log_bench -- <directory on the disk to be measured>`
 
 use std::error::Error;
 use std::net::Ipv4Addr;
@@ -37,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Every tunnel receives a HELLO and answers nothing: the commonest change there is.
+/// Measures throughput for the most common change: a tunnel receives a HELLO and queues no reply.
 fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
     let (mut replica, _) = Replica::open(ReplicaConfig::single(NodeId::new(1), 1), DiskLog::open(folder)?)?;
     replica.propose(0, take().into())?;
@@ -108,7 +109,7 @@ fn measure_table() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A table being filled, one command an entry.
+/// Fills a table, with one command per log entry.
 #[derive(Default)]
 struct Filled {
     table: Table,
@@ -117,7 +118,9 @@ struct Filled {
 }
 
 impl Filled {
-    /// Decoded as from the log, with whatever room that leaves; delivered accounting is not part of a session.
+    /// Applies a command after encoding and decoding it, so that its buffers have the same spare capacity as
+    /// one read from the log. Accounting records are acknowledged, to keep them out of the memory per
+    /// session.
     fn apply(&mut self, command: Command) {
         self.index += 1;
         let delivered = Acknowledge {

@@ -1,7 +1,8 @@
 //! Conversions between the commands of table version 9 and the extensible types that the log holds.
 //!
-//! [`Command`] and [`CommandBatch`] are exhaustive, so a new command would break programs that match on them. New
-//! commands go into [`ExtendedCommand`] only. Both have the same encoding for the commands that they share.
+//! [`Command`] and [`CommandBatch`] are exhaustive, so a new command would break programs that match on them.
+//! New commands go into [`ExtendedCommand`] only. Both have the same encoding for the commands that they
+//! share.
 
 use crate::commands::{
     self, Command, CommandBatch, ExtendedBatch, ExtendedCommand, ExtensionChange, command, extended_command,
@@ -19,7 +20,7 @@ macro_rules! shared_commands {
         }
 
         impl ExtendedCommand {
-            /// The command as table version 9 decodes it: a later command has no kind.
+            /// Converts to the command type of table version 9. A newer command becomes one without a kind.
             pub(crate) fn into_command(self) -> Command {
                 let kind = match self.kind {
                     $(Some(extended_command::Kind::$name(inner)) => Some(command::Kind::$name(inner)),)*
@@ -57,15 +58,15 @@ shared_commands!(
 );
 
 impl ExtendedCommand {
-    /// The same `CreateTunnel` or `ChangeTunnel`, with these changes of extension lists.
+    /// Attaches changes of extension lists to a `CreateTunnel` or `ChangeTunnel`.
     pub fn with_extensions(self, extensions: Vec<ExtensionChange>) -> Self {
         Self { extensions, ..self }
     }
 }
 
 impl commands::Finalize {
-    /// The command that also backdates these Stops. Unless there are none, the table must have reached
-    /// [`crate::limits::RIDE_THROUGH_FROM`].
+    /// Returns a command that also backdates the given Accounting Stops. If `times` is not empty, the table
+    /// version must be at least [`crate::limits::RIDE_THROUGH_FROM`].
     pub fn with_stop_times(self, times: Vec<commands::StopTime>) -> ExtendedCommand {
         if times.is_empty() {
             return self.into();

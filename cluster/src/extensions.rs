@@ -1,10 +1,13 @@
-//! The extension list of a tunnel row or a session row, which holds all state that is added from table version 12 on.
+//! The extension list of a tunnel row or a session row, which holds all state that is added from table
+//! version 12 on.
 //!
-//! The generated row types are public and exhaustive, so the list is stored beside the row. A command sets or clears
-//! single entries ([`ExtensionChange`]) and never replaces the list, so an owner preserves the entries that it does not
-//! know. `apply` does not decode the values, so members that know different tags still hold the same table.
+//! The generated row types are public and exhaustive, so the list is stored beside the row. A command sets or
+//! clears single entries ([`ExtensionChange`]) and never replaces the list, so an owner preserves the entries
+//! that it does not know. `apply` does not decode the values, so members that know different tags still hold
+//! the same table.
 //!
-//! To add an entry, define a message in `proto/records.proto`, list it in `build.rs`, and give it a tag in `known!`.
+//! To add an entry, define a message in `proto/records.proto`, list it in `build.rs`, and give it a tag in
+//! `known!`.
 
 use std::sync::Arc;
 
@@ -18,10 +21,11 @@ use crate::table::Refusal;
 
 /// The value of an entry.
 pub trait Extension: Message + Default {
-    /// Identifies the entry. Tunnels and sessions share one range of tags. A tag is not 0 and is never reused.
+    /// Identifies the entry. Tunnels and sessions share one range of tags. A tag is not 0 and is never
+    /// reused.
     const TAG: u32;
-    /// Whether a node that cannot decode the entry must not serve the row. Use `true` if ignoring the entry would lift
-    /// a restriction or send wrong packets.
+    /// Whether a node that cannot decode the entry must not serve the row. Use `true` if ignoring the entry
+    /// would lift a restriction or send wrong packets.
     const MANDATORY: bool;
 }
 
@@ -36,7 +40,7 @@ pub enum Undecodable {
     /// A mandatory entry with this tag is unknown or invalid.
     #[error("mandatory extension {0}")]
     Mandatory(u32),
-    /// An optional entry with this known tag is invalid. It counts as absent.
+    /// An optional entry with this known tag is invalid. It is treated as absent.
     #[error("optional extension {0}")]
     Optional(u32),
     /// The named value in one of the [overloaded fields](crate::overloaded) is invalid.
@@ -51,7 +55,7 @@ macro_rules! known {
             const MANDATORY: bool = $mandatory;
         })*
 
-        /// `None` if the tag is unknown.
+        /// Returns whether the entry's value can be decoded, or `None` if the tag is unknown.
         #[deny(unreachable_patterns, reason = "a tag must not be used twice")]
         fn is_valid(entry: &ExtensionEntry) -> Option<bool> {
             match entry.tag {
@@ -68,14 +72,14 @@ known! {
 }
 
 impl AuditDue {
-    /// The mark for an outage and an audit that began at these elapsed times of the table.
+    /// Creates the entry from the start times of the outage and the audit, in the table's elapsed time.
     pub fn new(since_ms: u64, begun_ms: u64) -> Self {
         Self { since_ms, begun_ms }
     }
 }
 
 impl Expiry {
-    /// The end of a session, in seconds since 1970.
+    /// Creates the entry for a session that expires at this Unix time, in seconds.
     pub fn new(unix_s: u64) -> Self {
         Self { unix_s }
     }
@@ -89,7 +93,8 @@ impl Undecodable {
 }
 
 impl Extensions {
-    /// `None` if the entry is absent or invalid. [`Self::check`] reports the latter.
+    /// Decodes the entry of type `E`. Returns `None` if it is absent or invalid; [`Self::check`] reports
+    /// invalid entries.
     pub fn get<E: Extension>(&self) -> Option<E> {
         let entry = self.entries().iter().find(|entry| entry.tag == E::TAG)?;
         E::decode(entry.value.as_slice()).ok()
@@ -105,7 +110,8 @@ impl Extensions {
         self.0.is_none()
     }
 
-    /// Reports an entry that this release cannot decode, a mandatory one first. An unknown optional entry is no error.
+    /// Fails if this release cannot decode an entry, reporting mandatory entries first. An unknown optional
+    /// entry is not an error.
     pub fn check(&self) -> Result<(), Undecodable> {
         let mut result = Ok(());
         for entry in self.entries() {
@@ -118,7 +124,7 @@ impl Extensions {
         result
     }
 
-    /// The list after a change, as `apply` computes it.
+    /// Returns the list that results from `change`, as `apply` computes it.
     pub fn after(&self, change: &ExtensionChange) -> Result<Self, Refusal> {
         let mut entries = self.entries().to_vec();
         match &change.action {
@@ -174,7 +180,7 @@ impl ExtensionChange {
         }
     }
 
-    /// The same change for a session of that tunnel.
+    /// Makes the change apply to a session of the tunnel, instead of the tunnel itself.
     pub fn of_session(self, session: SessionId) -> Self {
         Self {
             session_id: session.get().into(),

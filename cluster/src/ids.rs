@@ -1,4 +1,4 @@
-//! Rows carry bare numbers; these helpers give them their types.
+//! Typed IDs for nodes, epochs and tunnel generations, and typed accessors for the raw fields of rows.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -15,30 +15,33 @@ use crate::commands::{
 use crate::commands::{Command, command::Kind};
 use crate::records::{Caller, PppRow, Prefix, SessionRow, SocketAddress, TunnelRow};
 
-/// `None` for zero and for what does not fit in 16 bits.
+/// Converts a stored tunnel ID. Returns `None` if it is 0 or exceeds 16 bits.
 pub(crate) fn tunnel_id(value: u32) -> Option<TunnelId> {
     TunnelId::new(u16::try_from(value).ok()?)
 }
 
-/// `None` for zero and for what does not fit in 16 bits.
+/// Converts a stored session ID. Returns `None` if it is 0 or exceeds 16 bits.
 pub(crate) fn session_id(value: u32) -> Option<SessionId> {
     SessionId::new(u16::try_from(value).ok()?)
 }
 
-/// Names a node of the cluster, as `[node] id` does. 0 stands for none: no owner yet, no leader known.
+/// The ID of a node, as set by `[node] id`. 0 means no node, such as no owner or no known leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(u64);
 
-/// Counts the owners that a group has had.
+/// A tunnel group's counter of ownership changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(u32);
 
-/// Names one birth of a tunnel's actor. Its high half is the epoch of the tunnel's group, so the lives under an earlier owner are all lower.
+/// The generation of a tunnel's actor, used as a fencing token. Each restart of the actor begins a new one.
+/// The upper 32 bits are the epoch of the tunnel's group, so all generations under an earlier owner are
+/// lower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life(u64);
 
-/// Which side has opened a tunnel or requested a call. It says nothing about which side is the LNS, or terminates PPP.
+/// The side that opened a tunnel or requested a call. This is independent of which side is the LNS or
+/// terminates PPP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Initiator {
     /// The other side.
@@ -50,66 +53,66 @@ pub enum Initiator {
 impl NodeId {
     pub const NONE: Self = Self(0);
 
-    /// As a record or the configuration has it.
+    /// Wraps a raw ID from a row or the configuration.
     pub const fn new(value: u64) -> Self {
         Self(value)
     }
 
-    /// For a record.
+    /// Returns the raw ID, as stored in rows.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Several at once.
+    /// Converts raw IDs into a collection of node IDs.
     pub fn each<C: FromIterator<Self>>(ids: impl IntoIterator<Item = u64>) -> C {
         ids.into_iter().map(Self).collect()
     }
 }
 
 impl Epoch {
-    /// As a record has it.
+    /// Wraps a raw epoch from a row.
     pub const fn new(value: u32) -> Self {
         Self(value)
     }
 
-    /// For a record.
+    /// Returns the raw epoch, as stored in rows.
     pub const fn get(self) -> u32 {
         self.0
     }
 
-    /// That of the next owner.
+    /// Returns the epoch after the next change of owner.
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 }
 
 impl Life {
-    /// As a record has it.
+    /// Wraps a raw generation from a row.
     pub const fn new(value: u64) -> Self {
         Self(value)
     }
 
-    /// For a record.
+    /// Returns the raw generation, as stored in rows.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// With which the tunnels of a group begin an epoch.
+    /// Returns the generation with which a group's tunnels start in `epoch`.
     pub const fn first_of(epoch: Epoch) -> Self {
         Self::within(epoch, 0)
     }
 
-    /// The birth with this number in an epoch.
+    /// Returns the generation with the given number within `epoch`.
     pub const fn within(epoch: Epoch, number: u32) -> Self {
         Self((epoch.0 as u64) << 32 | number as u64)
     }
 
-    /// The epoch in which it began.
+    /// Returns the epoch in which this generation began.
     pub const fn epoch(self) -> Epoch {
         Epoch((self.0 >> 32) as u32)
     }
 
-    /// The one after it.
+    /// Returns the next generation.
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -129,7 +132,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Just the number: lists of nodes stand in log lines so.
+/// Prints only the number, because log lines format lists of nodes with `Debug`.
 impl fmt::Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -142,7 +145,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// In hexadecimal, so that the epoch can be read off.
+/// Prints in hexadecimal, so that the epoch is visible in the upper digits.
 impl fmt::Display for Life {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#x}", self.0)
@@ -150,12 +153,12 @@ impl fmt::Display for Life {
 }
 
 impl TunnelRow {
-    /// Our id; rows in the table have one.
+    /// Returns the local tunnel ID. Never `None` for a row in the table.
     pub fn id(&self) -> Option<TunnelId> {
         tunnel_id(self.tunnel_id)
     }
 
-    /// Which side has sent the SCCRQ.
+    /// Returns the side that sent the SCCRQ.
     pub fn initiator(&self) -> Initiator {
         match self.dialled {
             true => Initiator::Local,
@@ -165,14 +168,14 @@ impl TunnelRow {
 }
 
 impl Caller {
-    /// The session that is passed on.
+    /// Returns the tunnel and session ID of the switched session's inbound leg.
     pub fn ids(&self) -> Option<SessionIds> {
         Some((tunnel_id(self.tunnel_id)?, session_id(self.session_id)?))
     }
 }
 
 impl SessionRow {
-    /// Our id; rows in the table have one.
+    /// Returns the local session ID. Never `None` for a row in the table.
     pub fn id(&self) -> Option<SessionId> {
         session_id(self.session_id)
     }
@@ -182,17 +185,18 @@ impl SessionRow {
         self.ppp.as_ref().is_some_and(PppRow::is_open)
     }
 
-    /// Whether nothing is negotiated for it here any more: it is open, or a call of ours.
+    /// Returns whether no PPP negotiation is pending locally: the session is open, or is the outbound leg of
+    /// a switched session.
     pub fn is_settled(&self) -> bool {
         self.is_open() || self.caller.is_some()
     }
 
-    /// Of a call that we bring to another LNS: the session that is passed on.
+    /// For the outbound leg of a switched session, returns the IDs of the inbound leg.
     pub fn caller(&self) -> Option<SessionIds> {
         self.caller.as_ref()?.ids()
     }
 
-    /// Gives back the room that decoding left: a table holds many rows for long.
+    /// Frees the spare capacity left by decoding, because the table holds many long-lived rows.
     pub(crate) fn shrink(&mut self) {
         let Some(ppp) = &mut self.ppp else {
             return;
@@ -203,7 +207,7 @@ impl SessionRow {
         ppp.shrink_protocols();
     }
 
-    /// The authenticated user; `None` where nobody authenticated.
+    /// Returns the authenticated user name, or `None` if there was no authentication.
     pub fn user(&self) -> Option<&[u8]> {
         self.ppp
             .as_ref()
@@ -212,7 +216,8 @@ impl SessionRow {
     }
 }
 
-/// Unlike `shrink_to_fit`, this also helps with an allocator that keeps a block unless it shrinks by more than half.
+/// Frees the spare capacity of a vector. Unlike `shrink_to_fit`, this also works with an allocator that keeps
+/// a block unless it shrinks by more than half.
 pub(crate) fn fit<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() {
         let mut exact = Vec::with_capacity(items.len());
@@ -222,7 +227,7 @@ pub(crate) fn fit<T>(items: &mut Vec<T>) {
 }
 
 impl Prefix {
-    /// A single address.
+    /// Creates a host prefix (/32 or /128).
     pub fn host(address: IpAddr) -> Self {
         let (address, length) = match address {
             IpAddr::V4(v4) => (v4.octets().to_vec(), 32),
@@ -231,7 +236,7 @@ impl Prefix {
         Self { address, length }
     }
 
-    /// The address part; `None` unless it has 4 or 16 octets.
+    /// Returns the address part, or `None` unless it has 4 or 16 bytes.
     pub fn ip(&self) -> Option<IpAddr> {
         ip(&self.address)
     }
@@ -247,7 +252,8 @@ impl From<SocketAddr> for SocketAddress {
 }
 
 impl SocketAddress {
-    /// `None` unless it has 4 or 16 octets and a port of 16 bits.
+    /// Converts to a `SocketAddr`. Returns `None` unless the address has 4 or 16 bytes and the port fits in
+    /// 16 bits.
     pub fn to_std(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(ip(&self.ip)?, u16::try_from(self.port).ok()?))
     }
@@ -261,7 +267,7 @@ fn ip(octets: &[u8]) -> Option<IpAddr> {
 }
 
 impl SessionKey {
-    /// Names a session of a tunnel.
+    /// Creates the key of a session.
     pub fn new(tunnel: TunnelId, session: SessionId) -> Self {
         Self {
             tunnel_id: u32::from(tunnel.get()),
@@ -272,7 +278,7 @@ impl SessionKey {
 }
 
 impl SessionChange {
-    /// The session that it changes.
+    /// Returns the ID of the changed session.
     pub fn id(&self) -> Option<SessionId> {
         match self.change.as_ref()? {
             session_change::Change::Put(put) => put.row.as_ref()?.id(),
@@ -280,7 +286,7 @@ impl SessionChange {
         }
     }
 
-    /// Whether it creates or replaces the session's row.
+    /// Returns whether the change creates or replaces the session's row.
     pub fn is_put(&self) -> bool {
         matches!(self.change, Some(session_change::Change::Put(_)))
     }

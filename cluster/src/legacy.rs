@@ -1,7 +1,7 @@
-//! Items of commit 8cfcd63 that later versions replaced, implemented with their replacements.
+//! Compatibility wrappers for public items of commit 8cfcd63 that later versions replaced.
 //!
-//! They keep their plain integer IDs, and all but [`Group`] are also exported under their original paths. Holdfast
-//! itself does not use them. `docs/upgrade.md` lists the changes that such wrappers cannot hide.
+//! They keep their plain integer IDs, and all but [`Group`] are also exported under their original paths.
+//! Holdfast itself does not use them. `docs/upgrade.md` lists the changes that such wrappers cannot hide.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +17,15 @@ pub fn first_life(epoch: u32) -> u64 {
 
 /// The owner of a group. Replaced by [`crate::table::Ownership`].
 ///
-/// It is not exported as `table::Group`, where glob imports would confuse it with [`holdfast_protocol::Group`].
+/// It is not exported as `table::Group`, where glob imports would confuse it with
+/// [`holdfast_protocol::Group`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// The owner's node ID, or 0 if there is none.
     pub owner: u64,
     /// Counts the changes of ownership.
     pub epoch: u32,
-    /// The owner's process that took the group.
+    /// The start count of the owner's process that took the group.
     pub incarnation: u64,
 }
 
@@ -60,13 +61,14 @@ impl Liveness {
         self.set_ways(Ways { lacs, ..Ways::UNSAID });
     }
 
-    /// The living members that have lost their routes to the LACs. Replaced by [`Self::ways`].
+    /// Returns the live members that have lost their routes to the LACs. Replaced by [`Self::ways`].
     pub fn wayless(&self) -> BTreeSet<u64> {
         let lost = self.ways().into_iter().filter(|(_, ways)| ways.lacs == Way::Lost);
         lost.map(|(node, _)| node.get()).collect()
     }
 
-    /// The living members that have a full disk or may not reach the LACs. Replaced by [`Self::services`].
+    /// Returns the live members that have a full disk or may not reach the LACs. Replaced by
+    /// [`Self::services`].
     pub fn unfit(&self) -> BTreeSet<u64> {
         let unsure = self.ways().into_iter().filter(|(_, ways)| !ways.lacs.is_sure());
         let unfit = unsure.map(|(node, _)| node).chain(self.full());
@@ -90,20 +92,21 @@ pub mod way {
     }
 
     impl Way {
-        /// Takes the routes to all sampled LACs. Returns `true` if the LACs have just become unreachable, and `false` if
-        /// they have just become reachable again.
+        /// Takes the routes to all sampled LACs. Returns `true` if the LACs have just become unreachable, and
+        /// `false` if they have just become reachable again.
         pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>) -> Option<bool> {
             let change = self.lookout.handle_look(looked, true);
             self.is_lost = change.unwrap_or(self.is_lost);
             change
         }
 
-        /// A route lookup failed. Returns whether the failures have just reached their limit.
+        /// Records a failed route lookup. Returns whether the consecutive failures have just reached their
+        /// limit.
         pub fn handle_failure(&mut self) -> bool {
             self.lookout.handle_failure()
         }
 
-        /// Whether the failures have reached their limit.
+        /// Returns whether reachability is unknown because too many route lookups failed.
         pub fn is_unknown(&self) -> bool {
             self.lookout.is_unknown()
         }

@@ -1,6 +1,8 @@
-//! Says what the table was doing when it panicked, so that an operator can find the log entry or the tunnel.
+//! Reports what the session table was doing when it panicked, so that an operator can find the log entry or
+//! the tunnel.
 //!
-//! The position is kept per thread, because a panic during a replay destroys the table before any caller can see it.
+//! The position is kept per thread, because a panic during a replay destroys the table before any caller can
+//! see it.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -47,7 +49,7 @@ pub struct Position {
 pub enum Stage {
     /// A log entry is applied to the table.
     Apply,
-    /// Derived state follows an effect of a log entry.
+    /// Derived state, such as the forwarding tables, is updated for an effect of a log entry.
     Derive,
     /// Derived state is built from a whole table.
     Rebuild,
@@ -56,7 +58,8 @@ pub enum Stage {
     Other,
 }
 
-/// Runs `work`. After an error, the table and its derived state may be half changed, and the caller must not go on with them.
+/// Runs `work` and catches a panic. After an error, the table and its derived state may be inconsistent, and
+/// must not be used again.
 ///
 /// # Errors
 /// `work` has panicked.
@@ -73,7 +76,7 @@ pub fn catch<R>(work: impl FnOnce() -> R) -> Result<R, Panic> {
     })
 }
 
-/// Derived state is about to follow the next effect of the entry that was applied last.
+/// Records that derived state is about to be updated for the next effect of the last applied entry.
 pub fn note_effect(effect: &Effect) {
     let tunnel = match effect {
         Effect::TableReplaced => return note_rebuild(None),
@@ -101,7 +104,8 @@ pub fn note_effect(effect: &Effect) {
     });
 }
 
-/// Derived state is about to be built from the rows of this tunnel, or from other parts of the table.
+/// Records that derived state is about to be rebuilt from this tunnel's rows or, with `None`, from other
+/// parts of the table.
 pub fn note_rebuild(tunnel: Option<TunnelId>) {
     let position = Position {
         stage: Stage::Rebuild,
@@ -111,12 +115,12 @@ pub fn note_rebuild(tunnel: Option<TunnelId>) {
     TRAIL.with_borrow_mut(|trail| trail.position = position);
 }
 
-/// The noted work is complete, and must not be blamed for a later panic.
+/// Clears the recorded position, so that a later panic is not attributed to finished work.
 pub fn note_done() {
     TRAIL.with_borrow_mut(|trail| trail.position = Position::default());
 }
 
-/// A log entry is about to be applied, with `effects` in the list of effects so far.
+/// Records that a log entry is about to be applied. `effects` is the current length of the effect list.
 pub(crate) fn note_entry(effects: usize) {
     TRAIL.with_borrow_mut(|trail| {
         trail.commands.clear();
@@ -124,7 +128,7 @@ pub(crate) fn note_entry(effects: usize) {
     });
 }
 
-/// A command is about to be applied, with `effects` in the list of effects so far.
+/// Records that a command is about to be applied. `effects` is the current length of the effect list.
 pub(crate) fn note_command(index: u64, command: &ExtendedCommand, effects: usize) {
     let described = command.kind.as_ref().map(describe);
     let position = Position {
@@ -193,7 +197,7 @@ mod tests {
     use crate::Table;
     use crate::commands::{CommandBatch, Move, Take, Tick};
 
-    /// The report of a panic after so many effects of an entry have been noted.
+    /// Returns the report of a panic that occurs after the first `effects_noted` effects of an entry.
     fn report(effects_noted: usize) -> String {
         let take = |node, groups| {
             Take {

@@ -16,7 +16,7 @@ use crate::table::{Effect, Table, Verdict};
 
 pub(crate) const IPCP: u32 = 0x8021;
 
-/// A table and the next index of its log.
+/// A table under test, with its last log index and the effects of the last command.
 #[derive(Clone)]
 pub(crate) struct Bench {
     pub(crate) table: Table,
@@ -24,18 +24,18 @@ pub(crate) struct Bench {
     pub(crate) index: u64,
 }
 
-/// As commands and rows have it.
+/// Returns the first generation of an epoch, as the raw number that commands and rows use.
 pub fn first_life(epoch: u32) -> u64 {
     Life::first_of(Epoch::new(epoch)).get()
 }
 
-/// What each of some nodes has.
+/// Builds a map from (node ID, value) pairs.
 pub(crate) fn by_node<const N: usize>(pairs: [(u64, u64); N]) -> BTreeMap<NodeId, u64> {
     pairs.map(|(node, has)| (NodeId::new(node), has)).into()
 }
 
 impl Bench {
-    /// All groups belong to node 1.
+    /// Creates a table in which node 1 owns all groups.
     pub(crate) fn new() -> Self {
         let mut bench = Self {
             table: Table::new(),
@@ -46,7 +46,7 @@ impl Bench {
         bench
     }
 
-    /// With an established tunnel.
+    /// Creates a table with one established tunnel.
     pub(crate) fn with_tunnel(id: u16) -> Self {
         let mut bench = Self::new();
         assert!(bench.run(create(id)).is_accepted());
@@ -63,12 +63,12 @@ impl Bench {
         assert!(self.run(change).is_accepted());
     }
 
-    /// One command as an entry of its own.
+    /// Applies one command as its own log entry, proposed by node 1.
     pub(crate) fn run(&mut self, command: impl Into<ExtendedCommand>) -> Verdict {
         self.run_from(1, command)
     }
 
-    /// The same, proposed by another node than the first.
+    /// Applies one command as its own log entry, proposed by `origin`.
     pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<ExtendedCommand>) -> Verdict {
         self.index += 1;
         self.effects.clear();
@@ -81,7 +81,7 @@ impl Bench {
         verdicts.into_iter().next().expect("one verdict a command")
     }
 
-    /// The empty change that comes next in a tunnel.
+    /// Returns an empty change with the tunnel's current generation and next revision.
     pub(crate) fn next(&self, tunnel: u16) -> ChangeTunnel {
         let id = TunnelId::new(tunnel).expect("not zero");
         let row = self.table.tunnel(id).expect("a tunnel").row();
@@ -134,7 +134,7 @@ impl Bench {
         self.run(change)
     }
 
-    /// Moves table time on, in steps that it accepts.
+    /// Advances table time in steps of one second.
     pub(crate) fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
             let now_ms = self.table.now_ms() + 1_000;
@@ -161,7 +161,7 @@ pub(crate) fn take(groups: impl IntoIterator<Item = u32>, node: u64, incarnation
     }
 }
 
-/// A half-open tunnel in epoch 1, whose peer's tunnel id is ours.
+/// Returns a command that creates a half-open tunnel in epoch 1, with the same ID on both sides.
 pub(crate) fn create(id: u16) -> CreateTunnel {
     CreateTunnel {
         life: first_life(1),

@@ -1,12 +1,14 @@
 //! The failure timeout and the lease, which all members share through the session table.
 //!
-//! A leader grants leases of [`Timers::lease`], and assumes that no lease outlasts [`Timers::lease_wait`], which follows from the failure
-//! timeout. Members apply a change at different times, and a partitioned leader may never apply it. The two values therefore change in
-//! separate steps, so that the wait always covers every lease that is still running:
+//! A leader grants leases of [`Timers::lease`], and assumes that no lease outlasts [`Timers::lease_wait`],
+//! which follows from the failure timeout. Members apply a change at different times, and a partitioned
+//! leader may never apply it. The two values therefore change in separate steps, so that the wait always
+//! covers every lease that is still running:
 //!
-//! * To lengthen the timers, the timeout goes first. Every later leader applies that step before it declares a member dead.
-//! * To shorten them, the lease goes first. The timeout follows once the longer leases have expired, which only a leader can tell
-//!   ([`crate::liveness::Liveness::next_timers`]).
+//! * To lengthen the timers, the timeout goes first. Every later leader applies that step before it declares
+//!   a member dead.
+//! * To shorten them, the lease goes first. The timeout follows once the longer leases have expired, which
+//!   only a leader can tell ([`crate::liveness::Liveness::next_timers`]).
 //!
 //! Each step carries the next revision, so a step that was delayed cannot be applied after another change.
 
@@ -20,14 +22,15 @@ use crate::limits::{
 use crate::records::TimersRow;
 use crate::table::Refusal;
 
-/// After a group has moved, its former owner may send for this long, in milliseconds at the shortest timeout: it may hold leases until it is
-/// declared down for not applying the move.
+/// How long a former owner may still send after its group has moved, in milliseconds at the shortest timeout.
+/// It can get leases until it is declared down for not applying the move.
 const FORMER_OWNER_MS: u64 = 1_000;
 
-/// A timeout that follows from a round-trip time is a multiple of this many milliseconds, so that jitter seldom changes it.
+/// A timeout derived from a round-trip time is rounded up to a multiple of this many milliseconds, so that
+/// jitter seldom changes it.
 const TIMEOUT_STEP_MS: u64 = 100;
 
-/// See the module.
+/// The cluster's failure timeout and lease duration, and the intervals derived from them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timers {
     revision: u64,
@@ -58,16 +61,18 @@ impl Timers {
         lease_ms: lease_of(SILENCE_MAX_MS),
     };
 
-    /// The failure timeout that members with this round-trip time need. It can exceed [`Self::TIMEOUT_MAX`].
+    /// Returns the failure timeout that members with this round-trip time need. It can exceed
+    /// [`Self::TIMEOUT_MAX`].
     ///
-    /// A follower's lease is derived from the leader's, so two round trips and two probe intervals of it have passed when it is renewed. The
-    /// lease is two thirds of the timeout; the result leaves a third of the lease or so for jitter.
+    /// A follower's lease is derived from the leader's, so it must last for two round trips and two probe
+    /// intervals until it is renewed. The lease is two thirds of the timeout, and the result leaves about a
+    /// third of the lease for jitter.
     pub fn timeout_for(round_trip: Duration) -> Duration {
         let needed = 4 * milliseconds(round_trip) + 6 * PROBE_INTERVAL_MS;
         Duration::from_millis(needed.next_multiple_of(TIMEOUT_STEP_MS).max(SILENCE_MS))
     }
 
-    /// A member that has acknowledged no probe for this long is down.
+    /// Returns the failure timeout: a member that has acknowledged no probe for this long is down.
     pub const fn timeout(self) -> Duration {
         Duration::from_millis(self.timeout_ms)
     }
@@ -77,27 +82,29 @@ impl Timers {
         Duration::from_millis(self.lease_ms)
     }
 
-    /// Every lease has expired this long after it was granted, even on a clock that runs a tenth slower.
+    /// Returns the time after which a granted lease has certainly expired, even on a clock that runs 10 %
+    /// slower.
     pub const fn lease_wait(self) -> Duration {
         self.scaled(LEASE_MS + LEASE_MARGIN_MS)
     }
 
-    /// After a group has moved, its former owner has stopped sending within this time.
+    /// Returns the maximum time for which a former owner can still send after its group has moved.
     pub const fn former_owner(self) -> Duration {
         self.scaled(FORMER_OWNER_MS)
     }
 
-    /// A leader grants no lease to a member that would be down within this time.
+    /// Returns how long before a member's timeout the leader stops renewing its lease.
     pub(crate) const fn doubt(self) -> Duration {
         self.scaled(LEASE_DOUBT_MS)
     }
 
-    /// A member that answers but applies nothing for this long is down.
+    /// Returns the timeout for a member that answers probes but applies no entries.
     pub(crate) const fn stall(self) -> Duration {
         self.scaled(STALL_MS)
     }
 
-    /// The next step towards a timeout, which is clamped to the permitted range. `None` if these timers are there.
+    /// Returns the next step towards `timeout`, which is clamped to the permitted range. Returns `None` if
+    /// the target is reached.
     pub(crate) fn step_towards(self, timeout: Duration) -> Option<Self> {
         let timeout_ms = milliseconds(timeout).clamp(SILENCE_MS, SILENCE_MAX_MS);
         let lease_ms = lease_of(timeout_ms);
@@ -113,7 +120,7 @@ impl Timers {
         }
     }
 
-    /// The timers after a proposed step.
+    /// Validates a proposed step and returns the resulting timers.
     pub(crate) fn after(self, step: &TimersRow) -> Result<Self, Refusal> {
         let next = Self::of_row(step).ok_or(Refusal::Malformed("the timers are out of range"))?;
         if next.revision != self.revision + 1 {
@@ -129,7 +136,7 @@ impl Timers {
         Ok(next)
     }
 
-    /// `None` if the row is out of range.
+    /// Converts a stored row. Returns `None` if its values are out of range.
     pub(crate) fn of_row(row: &TimersRow) -> Option<Self> {
         let (timeout_ms, lease_ms) = (u64::from(row.timeout_ms), u64::from(row.lease_ms));
         let is_valid = (SILENCE_MS..=SILENCE_MAX_MS).contains(&timeout_ms)
@@ -149,7 +156,7 @@ impl Timers {
         }
     }
 
-    /// A time that is given for the shortest timeout, in proportion to this one.
+    /// Scales a duration that is specified for the shortest timeout to the current timeout.
     const fn scaled(self, shortest_ms: u64) -> Duration {
         Duration::from_millis((shortest_ms * self.timeout_ms).div_ceil(SILENCE_MS))
     }
@@ -181,7 +188,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// Timeout and lease after each step.
+    /// Steps the timers to `timeout_ms`. Returns the timeout and the lease after each step.
     fn steps(timers: &mut Timers, timeout_ms: u64) -> Vec<(u64, u64)> {
         let step = || {
             let next = timers.step_towards(ms(timeout_ms))?;

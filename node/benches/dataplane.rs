@@ -1,4 +1,4 @@
-//! What one packet costs in user space, system calls apart: `cargo bench -p holdfast`.
+//! Benchmarks the slow path's CPU time per packet, without system calls: `cargo bench -p holdfast`.
 //!
 //! Lookups go through all sessions in a scattered order, so the larger tables do not fit the caches.
 
@@ -16,7 +16,7 @@ use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::{SessionId, TunnelId};
 
 const SESSIONS_PER_TUNNEL: u32 = 100;
-/// A prime that no table size has in common: steps of it visit every session once.
+/// A prime that divides no table size, so that stepping by it visits every session once.
 const STRIDE: u32 = 104_729;
 const POLICY: Policy = Policy {
     shard: 0,
@@ -33,7 +33,7 @@ fn address(session: u32) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 0, 0, 1)) + session)
 }
 
-/// Ids of session number `session`, counted from 0.
+/// Returns the tunnel ID and session ID for the zero-based index `session`.
 fn ids(session: u32) -> (TunnelId, SessionId) {
     let tunnel = 1 + session / SESSIONS_PER_TUNNEL;
     let id = 1 + (session % SESSIONS_PER_TUNNEL) * 599;
@@ -80,7 +80,7 @@ fn table(sessions: u32) -> ForwardingTable {
     table
 }
 
-/// A UDP packet of `length` octets.
+/// Builds a UDP packet of `length` bytes.
 fn packet(source: Ipv4Addr, destination: Ipv4Addr, length: usize) -> Vec<u8> {
     let builder = PacketBuilder::ipv4(source.octets(), destination.octets(), 64).udp(5000, 6000);
     let mut packet = Vec::new();

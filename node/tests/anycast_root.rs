@@ -1,5 +1,6 @@
-//! A node behind an anycast address: the parent process that watches for a hang, and what a real BIRD passes on to a router.
-//! Each test in network namespaces of its own. Needs root; the tests with BIRD need Debian's bird2.
+//! Tests of anycast announcements: the parent process that detects a hang, and the routes that a real BIRD
+//! advertises to a router. Each test has its own network namespaces. Needs root; the tests with BIRD need
+//! Debian's bird2.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,13 +16,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
-/// A slow machine under load gets this long for whatever it is waited for.
+/// The timeout of every wait, long enough for a slow machine under load.
 const PATIENCE: Duration = Duration::from_secs(30);
 const STEP: Duration = Duration::from_millis(20);
 
 const TUN: &str = "hfa0";
 
-/// A network namespace with a name; gone when dropped.
+/// A named network namespace that is deleted on drop.
 struct Namespace(String);
 
 impl Namespace {
@@ -96,7 +97,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// The node's process; killed when the test ends before it does.
+/// A running node, which is killed on drop.
 struct Node {
     parent: Process,
     folder: tempfile::TempDir,
@@ -122,7 +123,7 @@ impl Node {
     fn start(namespace: &Namespace, anycast: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = configure(folder.path(), anycast);
-        // `ip netns exec` becomes the program, so the child is the node's parent process.
+        // `ip netns exec` execs the binary, so the spawned process is the node's parent process.
         let mut command = namespace.command(env!("CARGO_BIN_EXE_holdfast"));
         command.args(["run", "--config"]).arg(file).stdin(Stdio::null());
         let parent = Process::spawn(&mut command).expect("the built program");
@@ -153,7 +154,7 @@ fn announced(namespace: &Namespace) -> bool {
         && namespace.shows("-6 route show table 1701", "2001:db8::1")
 }
 
-/// Whether a process is there and not just waited for by nobody.
+/// Returns whether a process exists and is not a zombie.
 fn lives(process: Pid) -> bool {
     fs::read_to_string(format!("/proc/{process}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -184,11 +185,11 @@ fn a_stopped_server_loses_its_link_and_restores_it_when_it_resumes() {
     assert!(!namespace.has_device());
 }
 
-/// A thread that is held as a debugger holds it, while all others run; goes on when dropped.
+/// A thread that ptrace has stopped while all other threads run. It resumes on drop.
 struct Held(Pid);
 
 impl Held {
-    /// The thread of `process` whose name begins so.
+    /// Stops the thread of `process` whose name starts with `name`.
     fn new(process: Pid, name: &str) -> Self {
         let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("it lives");
         let of_name =
@@ -199,7 +200,7 @@ impl Held {
         let thread = Pid::from_raw(id.expect("a number"));
         ptrace::seize(thread, ptrace::Options::empty()).expect("we are root");
         ptrace::interrupt(thread).expect("it lives");
-        // Only a thread that has stopped can be let go.
+        // ptrace can detach only from a stopped thread.
         waitpid(thread, Some(WaitPidFlag::__WALL)).expect("it stops");
         Self(thread)
     }
@@ -254,7 +255,7 @@ fn a_parent_that_was_stopped_does_no_harm() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
     kill(node.parent(), Signal::SIGSTOP).expect("it lives");
-    // Longer than the silence that it allows its child.
+    // This is longer than the parent's hang timeout for its child.
     sleep(Duration::from_secs(1));
     assert!(announced(&namespace));
     kill(node.parent(), Signal::SIGCONT).expect("it lives");
@@ -283,7 +284,7 @@ fn the_parent_ends_with_its_server_and_its_code() {
     kill(node.child(), Signal::SIGKILL).expect("it lives");
     assert_eq!(node.wait().code(), Some(128 + 9));
     wait_until("its device is gone", || !namespace.has_device());
-    // One that cannot start: its data folder is a file.
+    // A server that cannot start, because its data directory is a file.
     let folder = &node.folder;
     fs::remove_dir_all(folder.path().join("data")).expect("the data");
     fs::write(folder.path().join("data"), "").expect("written");
@@ -302,14 +303,14 @@ fn sighup_reaches_the_server() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
     kill(node.parent(), Signal::SIGHUP).expect("it lives");
-    // It would have ended by now if nobody had caught it.
+    // An unhandled SIGHUP would have ended the process by now.
     sleep(Duration::from_millis(300));
     assert!(announced(&namespace));
     kill(node.parent(), Signal::SIGINT).expect("it lives");
     assert_eq!(node.wait().code(), Some(0));
 }
 
-/// A BIRD; ended when dropped.
+/// A BIRD process that is stopped on drop.
 struct Bird {
     _process: Process,
     socket: PathBuf,
@@ -389,7 +390,7 @@ fn a_router_hears_of_a_node_while_it_is_ready() {
     });
     assert!(!heard("10.1.1.0/24"), "what is not ours stays here");
 
-    // A slice, and the last resort, as the announcer makes them.
+    // Add a slice route and a last-resort route, as the announcer would.
     namespace.ip(&format!(
         "route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"
     ));
@@ -412,7 +413,7 @@ fn a_router_hears_of_a_node_while_it_is_ready() {
         path().contains("65001 65001 65001 65001")
     });
 
-    // Hung, resumed, dead.
+    // Suspend, resume and kill the server.
     let child = node.child();
     kill(child, Signal::SIGSTOP).expect("it lives");
     let all_gone = || {

@@ -1,6 +1,6 @@
-//! `holdfast call` against the daemon, both as built: what it says, and the code that it ends with.
+//! Tests of the output and exit codes of `holdfast call` against a real daemon.
 //!
-//! Without a TUN interface, so that it needs no privileges.
+//! The daemon runs without a TUN interface, so the tests need no privileges.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 const PASSWORD: &str = "demo";
 
-/// A daemon with a folder and a port of its own.
+/// A daemon with its own directory and port.
 struct Lns {
     folder: tempfile::TempDir,
     port: u16,
@@ -35,7 +35,7 @@ fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
 }
 
 impl Lns {
-    /// `args` start it, with `socket` as the operator's.
+    /// Starts the daemon with `args`, which must put the control socket at `socket`.
     fn start(folder: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
         let daemon = Process::start(command(&folder, args).stdout(Stdio::null()).stderr(Stdio::null()));
         let lns = Self {
@@ -54,7 +54,7 @@ impl Lns {
         Self::start(folder, port, &[&args[..], &[&port.to_string()]].concat())
     }
 
-    /// With a secret for its tunnels.
+    /// Starts a daemon that requires a tunnel secret.
     fn with_secret() -> Self {
         let (folder, port) = (
             tempfile::tempdir().expect("a folder"),
@@ -72,7 +72,7 @@ impl Lns {
         Self::start(folder, port, &["run", "--config", "h.toml"])
     }
 
-    /// What a command of the operator's says in JSON, if the daemon answers.
+    /// Runs an operator command, and returns its JSON output if it succeeds.
     fn operator(&self, ask: &str) -> Option<Value> {
         let output = command(&self.folder, &[ask, "--json", "--socket", "socket"]).output();
         let output = output.expect("the program runs");
@@ -96,7 +96,7 @@ impl Lns {
 
     fn call(&self, password: &str, secret: &str, more: &[&str]) -> Command {
         let lns = format!("127.0.0.1:{}", self.port);
-        // A busy machine may take its time.
+        // The timeout is long because the machine may be busy.
         let args = ["call", &lns, "--user", "demo", "--timeout", "2m"];
         let mut command = command(&self.folder, &[&args[..], more].concat());
         command
@@ -106,7 +106,7 @@ impl Lns {
     }
 }
 
-/// The code, standard output and standard error.
+/// Returns the exit code, standard output and standard error.
 fn outcome(output: Output) -> (Option<i32>, String, String) {
     let text = |octets| String::from_utf8(octets).expect("text");
     (output.status.code(), text(output.stdout), text(output.stderr))
@@ -116,7 +116,7 @@ fn run(mut command: Command) -> (Option<i32>, String, String) {
     outcome(command.output().expect("the program runs"))
 }
 
-/// The call fails, and says this.
+/// Asserts that the call fails with a one-line error that contains all of `expected`.
 fn assert_fails(command: Command, expected: &[&str]) {
     let (code, _, said) = run(command);
     assert_eq!(code, Some(1), "{said}");
@@ -143,7 +143,7 @@ fn a_good_call_says_what_works_and_leaves_nothing_behind() {
         assert!(said.contains(part), "{said}");
     }
     lns.until("the session and the tunnel are over", |lns| {
-        // A tunnel is remembered for a while, in case its LAC repeats itself.
+        // A closed tunnel stays listed for a while, in case its LAC retransmits.
         let tunnels = lns.operator("tunnels").expect("tunnels");
         let mut tunnels = tunnels.as_array().expect("a list").iter();
         lns.has_no_sessions() && tunnels.all(|tunnel| tunnel["state"] == "closed")

@@ -1,4 +1,4 @@
-//! The built program: what it prints, where, and the code that it ends with.
+//! Tests of the `holdfast` command line: its output, error messages and exit codes.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
-/// What `check` says about a file without `[ppp] dns`. `init` cannot know the operator's resolvers.
+/// The warning of `check` for a file without `[ppp] dns`, which `init` cannot fill in.
 const NO_DNS: &str = "holdfast: [ppp] dns is not set: subscribers get no DNS server for IPv4; set it to your resolvers, such as \
                       dns = [\"192.0.2.53\"]";
 
@@ -19,7 +19,7 @@ struct Outcome {
     err: String,
 }
 
-/// Runs it with an environment of its own, in `folder`.
+/// Runs the binary in `folder` with a clean environment.
 fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -> Outcome {
     let output = command(folder).args(args).output().expect("the program runs");
     let text = |octets: Vec<u8>| String::from_utf8(octets).expect("text");
@@ -30,7 +30,7 @@ fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -
     }
 }
 
-/// What `check` complains of, but for how large a packet this machine's own network takes.
+/// Returns the warnings of `check`, except the one about the test machine's MTU.
 fn complaints(check: &Outcome) -> Vec<&str> {
     let of_network = |line: &&str| line.contains("the default route has an MTU of");
     check.err.lines().filter(|line| !of_network(line)).collect()
@@ -46,7 +46,7 @@ fn folder() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
 
-/// Answers each connection with these lines, after its first request; gives back the requests.
+/// Starts a mock control socket that answers one request with `lines`. The thread returns the request.
 fn answer(path: &Path, lines: Vec<String>) -> thread::JoinHandle<String> {
     let listener = UnixListener::bind(path).expect("bound");
     thread::spawn(move || {
@@ -56,7 +56,7 @@ fn answer(path: &Path, lines: Vec<String>) -> thread::JoinHandle<String> {
             .read_line(&mut request)
             .expect("a request");
         for line in lines {
-            // The client may have seen enough.
+            // The client may close the connection early.
             if writeln!(stream, "{line}").is_err() {
                 break;
             }
@@ -112,7 +112,7 @@ fn init_writes_a_file_that_is_right_and_never_overwrites() {
     );
 }
 
-// Long, since each step works on the files of the one before.
+// This test is long because each step uses the files of the previous step.
 #[test]
 fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
     let folder = folder();

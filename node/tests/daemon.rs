@@ -1,6 +1,6 @@
-//! The built program as a daemon, steered by its own subcommands: start, reload, second start, stop.
+//! Tests of a standalone daemon through its subcommands: start, reload, a second start, and shutdown.
 //!
-//! Without a TUN interface, so that it needs no privileges.
+//! The daemon runs without a TUN interface, so the tests need no privileges.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -14,10 +14,10 @@ use holdfast_host::process::{PATIENCE, Process};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-/// How long the daemon is made to stand still: well over the 200 ms that it takes for a stall.
+/// How long the daemon is suspended, well above the stall threshold of 200 ms.
 const STALL: Duration = Duration::from_secs(1);
 
-/// A folder with a configuration file, and a port of its own.
+/// A directory with a configuration file, and an unused port.
 struct Site {
     folder: tempfile::TempDir,
     port: u16,
@@ -279,7 +279,7 @@ fn what_waited_through_a_stall_is_thrown_away_and_counted() {
     let site = Site::new();
     let daemon = site.start();
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-    // Data for a tunnel that does not exist: counted as such by whoever looks at it.
+    // Data for a tunnel that does not exist. If it is processed, it is counted as `unknown_tunnel`.
     let send = || {
         let sent = lac.send_to(&[0, 2, 0x12, 0x34, 0, 1, 0xff, 3], ("127.0.0.1", site.port));
         assert!(sent.is_ok(), "{sent:?}");

@@ -1,4 +1,4 @@
-//! The packet threads over loopback sockets, without a TUN: what needs no privilege.
+//! Tests of the packet threads over loopback sockets. They use no TUN interface, and need no privileges.
 
 mod packet_harness;
 
@@ -21,7 +21,7 @@ use packet_harness::*;
 
 const SHARDS: usize = 4;
 
-/// The P bit in the first octet of a data message: frames of the control side and echoes have it.
+/// The P bit in the first octet of a data message. It is set on PPP control frames and echo replies.
 const PRIORITY: u8 = 0x01;
 
 /// Tunnels of several groups, some on each shard.
@@ -94,7 +94,8 @@ fn each_tunnel_stays_on_its_shard_over_ipv6() {
     pings_are_answered_on_their_own_shard("[::1]:0");
 }
 
-/// A GSO super-packet with several tunnels goes whole to one socket; the shards sort it out.
+/// A GSO super-packet with several tunnels arrives at one socket, and that shard hands the datagrams to the
+/// others.
 #[test]
 fn datagrams_of_other_shards_are_handed_over() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
@@ -120,7 +121,7 @@ fn control_goes_to_the_tunnels_shard_and_sccrqs_by_source_port() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     for tunnel in TUNNELS {
         let mut datagram = zlb(tunnel);
-        datagram.push(0xee); // behind its Length
+        datagram.push(0xee); // beyond the message's Length
         lac.send(&datagram, lns.address());
         let message = lns.next(tunnel_id(tunnel).shard(SHARDS));
         let (from, to) = (lac.address(), lns.address());
@@ -358,7 +359,7 @@ fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_re
     );
 }
 
-/// The control side sends an SCCRP after its update; the answer to it must find the tunnel.
+/// The control plane sends an SCCRP right after its update, so the LAC's reply must find the tunnel.
 #[test]
 fn a_datagram_that_follows_an_update_finds_it_made() {
     let lns = Lns::start("127.0.0.1:0", SHARDS, None);
@@ -420,7 +421,8 @@ fn shutdown_sends_what_it_was_given_and_frees_the_address() {
     );
 }
 
-/// A node of an older release that numbers sessions: what was passed to it, and whether it takes more.
+/// A mock owner of sequenced sessions that, like an older release, receives packets only over TCP. It records
+/// or refuses them.
 struct Owner {
     passed: Mutex<Vec<(TunnelId, Vec<u8>)>>,
     refuses: Mutex<Option<NotPassed>>,
@@ -471,7 +473,7 @@ impl Passage for Owner {
     }
 }
 
-/// A node with a sequenced session, 0x0101/2, that the given node numbers.
+/// Starts a node with the sequenced session 0x0101/2, whose sequence numbers `owner` assigns.
 fn with_sequenced(owner: Option<Arc<Owner>>) -> (Lns, Lac, Arc<SessionShared>) {
     let passage = owner.map(|owner| owner as Arc<dyn Passage>);
     let lns = Lns::start_in_cluster("127.0.0.1:0", SHARDS, None, passage);
@@ -485,7 +487,7 @@ fn with_sequenced(owner: Option<Arc<Owner>>) -> (Lns, Lac, Arc<SessionShared>) {
     (lns, lac, shared)
 }
 
-/// A ping of the subscriber to the node, whose answer is a packet for the subscriber.
+/// Builds a sequenced ping from the subscriber to the node. Its reply is a downstream packet.
 fn numbered_ping(ns: u8) -> Vec<u8> {
     let packet = ping([10, 0, 0, 2], OWN, 1, 8, 0);
     [&[0x08, 2, 1, 1, 0, 2, 0, ns, 0, 0, 0xff, 3, 0, 0x21], &packet[..]].concat()
@@ -495,7 +497,7 @@ fn numbered_ping(ns: u8) -> Vec<u8> {
 fn packets_of_a_session_that_another_node_numbers_go_there_as_they_came() {
     let owner = Arc::new(Owner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
-    // A grant for the other node is none for this one.
+    // A block that is reserved for the owner must not be used by this node.
     shared.sequence.grant(2 * BLOCK);
     lac.send(&numbered_ping(0), lns.address());
     lns.wait("it is passed", |totals| sum(totals, |shard| shard.passed_on) == 1);
@@ -510,7 +512,7 @@ fn packets_of_a_session_that_another_node_numbers_go_there_as_they_came() {
     *owner.refuses.lock().expect("not poisoned") = Some(NotPassed::Full);
     lac.send(&numbered_ping(2), lns.address());
     lns.wait_for_drops(DropReason::PassFull, 1);
-    // This node takes over: it begins behind the block that the other one may have used.
+    // This node takes over, and starts after the block that the former owner may have used.
     *owner.refuses.lock().expect("not poisoned") = None;
     shared.sequence.begin_here();
     lac.send(&numbered_ping(3), lns.address());
@@ -588,7 +590,8 @@ fn an_lcp_echo_is_answered_without_a_control_side() {
     assert_eq!(lac.receive(), (expected, lns.address()));
     let totals = lns.wait_for(|shard| shard.lcp_echoes, 1);
     assert_eq!(sum(&totals, |shard| shard.ppp), 0);
-    // Of another negotiation, as after a takeover that this node has not heard of: silence here, and the actor's word.
+    // An unknown magic number, as after a failover that this node has not seen yet. The packet thread does
+    // not reply, and passes the frame to the actor.
     let stranger = [&[0xff, 3, 0xc0, 0x21, 9, 78, 0, 12][..], &[0, 0, 0, 8], b"data"].concat();
     lac.send(&data(0x0101, 1, &stranger), lns.address());
     let Inbound::Ppp { frame, .. } = lns.next(tunnel_id(0x0101).shard(SHARDS)) else {

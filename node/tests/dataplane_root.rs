@@ -55,10 +55,10 @@ fn ip(arguments: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Moves this test's thread, and what it starts, into an empty namespace with a loopback device.
+/// Moves this test's thread and its children into a new network namespace with a loopback device.
 ///
-/// One test at a time, as long as the guard lives: while `ip` is being started its process holds a copy of every
-/// descriptor of this one, so another test's devices and sockets would outlive their close for a moment.
+/// The returned guard serializes the tests. While `ip` is being spawned, its process has a copy of every
+/// descriptor of this one, so another test's devices and sockets would stay open briefly after being closed.
 fn own_namespace() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -77,14 +77,14 @@ fn lns() -> (Lns, Lac) {
     (lns, lac)
 }
 
-/// A host of the core: a socket in the namespace whose packets for subscribers are routed to the TUN.
+/// Opens a socket that acts as a host in the core. Its packets for subscribers are routed to the TUN.
 fn core_host() -> UdpSocket {
     let socket = UdpSocket::bind((OWN, 0)).expect("the TUN has the address");
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     socket
 }
 
-/// The next datagram's IP packet; the kernel also sends some of its own accord over a new device.
+/// Returns the IP packet in the next datagram. The kernel also sends unsolicited packets over a new device.
 fn next_packet(lac: &Lac) -> Vec<u8> {
     let (datagram, _) = lac.receive();
     assert_eq!(datagram[..10], [0, 2, 0x01, 0x03, 0, 1, 0xff, 3, 0, 0x21]);
@@ -142,12 +142,12 @@ fn a_route_that_exists_names_itself() {
     assert!(!ip("link show").contains("hf0"), "nothing is left behind");
 }
 
-/// Runs itself again as nobody, as a process cannot give up a capability for one thread alone.
+/// Opens the device on a thread that has dropped its capabilities.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn without_cap_net_admin_the_error_says_so() {
     let _alone = own_namespace();
-    // Capabilities are a thread's. It stays root, since without udev nobody else may open the device.
+    // Capabilities are per thread. The thread stays root, because without udev only root may open the device.
     let opened = std::thread::spawn(|| {
         caps::clear(None, caps::CapSet::Effective).expect("anybody may have fewer");
         Tun::open(&config(), 1)
@@ -237,7 +237,7 @@ fn s_101_large_packets_from_the_core_are_cut_or_refused() {
         .udp(5, 9)
         .write(&mut packet, &[7; 1472])
         .expect("a vector takes it");
-    packet[6] = 0; // DF, which the builder sets
+    packet[6] = 0; // clear DF, which the builder sets
     send_raw(&packet, SUBSCRIBER);
     let fragments = [next_packet(&lac), next_packet(&lac)];
     assert_eq!(fragments.each_ref().map(Vec::len), [1396, 124]);
@@ -246,7 +246,7 @@ fn s_101_large_packets_from_the_core_are_cut_or_refused() {
         [vec![0x20, 0], vec![0, 172]]
     );
 
-    // A UDP socket sets DF until it is told the path's MTU.
+    // A UDP socket sets DF until the kernel has learnt the path MTU.
     let host = core_host();
     host.send_to(&[7; 1472], SocketAddr::from((SUBSCRIBER, 9)))
         .expect("nobody knows the path yet");
@@ -321,7 +321,7 @@ fn addresses_without_a_session_are_counted() {
     assert!(lac.socket.recv(&mut [0; 64]).is_err());
 }
 
-/// From an address of the node's own, which the kernel must take from the device.
+/// The error's source is the node's own address, which the kernel must accept from the TUN device.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn who_calls_an_address_that_nobody_has_hears_so_and_from_whom() {
@@ -358,7 +358,8 @@ fn control_goes_on_when_the_device_is_taken_away() {
     ));
 }
 
-/// Fragments inside, never outside: two nodes share one source address. The sender hears what the way takes now.
+/// Outer packets are never fragmented, because several nodes share one source address. The sender gets an
+/// ICMP error with the current MTU.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn what_does_not_fit_the_interface_outside_is_told_and_not_fragmented() {
@@ -378,7 +379,7 @@ fn what_does_not_fit_the_interface_outside_is_told_and_not_fragmented() {
     assert_eq!(next_packet(&lac).len(), 1028);
 }
 
-/// The kernel reassembles what comes in fragments and keeps what is not whole.
+/// The kernel reassembles outer fragments, and does not deliver incomplete datagrams.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn s_102_outer_fragments_are_the_kernels_affair() {

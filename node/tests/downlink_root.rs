@@ -1,5 +1,5 @@
-//! Large packets from the kernel, and bursts to the LACs: what arrives there is what single packets would have been. Each test
-//! in a network namespace of its own. Needs root.
+//! Tests of downstream segmentation offload: GSO packets from the kernel and batched sends must reach the LAC
+//! exactly as single packets would. Each test has its own network namespace. Needs root.
 
 mod packet_harness;
 
@@ -32,7 +32,8 @@ fn ip(arguments: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Moves this test's thread, and what it starts, into an empty namespace with a loopback device, one test at a time.
+/// Moves this test's thread and its children into a new network namespace with a loopback device. The
+/// returned guard serializes the tests.
 fn own_namespace() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -54,7 +55,7 @@ fn lns(offload: bool) -> (Lns, Lac) {
     };
     let tun = Tun::open(&config, 1).expect("root may make a TUN device");
     ip(&format!("address add {OWN6}/128 dev hf0 nodad"));
-    // The kernel takes packets for it from a moment later on.
+    // The kernel accepts packets for a new address only after a short delay.
     let takes = || ip("-6 route show table local").contains(&format!("local {OWN6} "));
     while !takes() {
         std::thread::sleep(Duration::from_millis(1));
@@ -69,13 +70,13 @@ fn lns(offload: bool) -> (Lns, Lac) {
     (lns, lac)
 }
 
-/// A socket of the core. The kernel cuts what it sends if the TUN does not take it whole.
+/// Opens a socket that acts as a host in the core. The kernel segments its bursts if the TUN has no offload.
 fn core_host(ipv6: bool) -> UdpSocket {
     let own: SocketAddr = if ipv6 { (OWN6, 0).into() } else { (OWN, 0).into() };
     UdpSocket::bind(own).expect("the TUN has the address")
 }
 
-/// Gives the kernel all of `payload` at once, to be sent in datagrams of `size` octets.
+/// Sends `payload` in one call with UDP GSO, as datagrams of `size` bytes.
 fn send_burst(host: &UdpSocket, payload: &[u8], size: u16, to: SocketAddr) {
     let sent = sendmsg(
         host.as_raw_fd(),
@@ -87,7 +88,7 @@ fn send_burst(host: &UdpSocket, payload: &[u8], size: u16, to: SocketAddr) {
     assert_eq!(sent, Ok(payload.len()));
 }
 
-/// How many packets, large ones counted once, the kernel has put on the TUN.
+/// Returns how many packets the kernel has sent to the TUN. A GSO packet is counted once.
 fn on_the_tun() -> usize {
     let link = ip("-stats link show dev hf0");
     let after = link.lines().skip_while(|line| !line.contains("TX:")).nth(1);
@@ -99,7 +100,7 @@ fn octets(length: usize) -> Vec<u8> {
     (0..length).map(|n| (n * 31 + n / 251) as u8).collect()
 }
 
-/// A packet as it arrived, lengths and checksums verified.
+/// A received packet whose lengths and checksums have been verified.
 struct Arrived {
     identification: u16,
     sequence: u32,
@@ -115,8 +116,8 @@ struct Flags {
     fin: bool,
 }
 
-/// Reads the packet in a data message of `tunnel` and `session`. `None` if it is neither TCP nor UDP: the kernel says more on a
-/// device than was asked for.
+/// Parses the packet in a data message of `tunnel` and `session`. Returns `None` if it is neither TCP nor
+/// UDP, because the kernel also sends unsolicited packets.
 fn arrived(datagram: &[u8], tunnel: u16, session: u16) -> Option<Arrived> {
     let (protocol, packet) = (&datagram[8..10], &datagram[10..]);
     assert_eq!(datagram[..8], data(tunnel, session, &[0xff, 3])[..]);
@@ -275,7 +276,7 @@ impl Peer<'_> {
         self.lac.send(&data(TUNNEL, 1, &frame), self.lns.address());
     }
 
-    /// Takes what the host sends until it has no more.
+    /// Receives and acknowledges segments until the FIN. Returns the data and the number of segments.
     fn receive(&mut self) -> (Vec<u8>, usize) {
         let (mut received, mut segments) = (Vec::new(), 0);
         loop {
@@ -312,7 +313,7 @@ fn tcp_arrives_as_the_segments_that_were_meant() {
         let (lns, lac) = lns(offload);
         let before = on_the_tun();
         let payload = octets(1 << 20);
-        // Opened here: another thread would be in another namespace.
+        // Open the socket on this thread, so that it is in the test's namespace.
         let to: SocketAddr = if ipv6 {
             (SUBSCRIBER6, 80).into()
         } else {
@@ -347,7 +348,7 @@ fn tcp_arrives_as_the_segments_that_were_meant() {
     }
 }
 
-/// What to send: a session and how many datagrams of which size.
+/// The bursts to send, each as session index, datagram count and datagram size.
 const MIX: [(usize, usize, u16); 12] = [
     (0, 1, 64),
     (1, 1, 64),
@@ -370,7 +371,8 @@ fn several_lacs_and_sizes_at_once() {
         let _alone = own_namespace();
         let (lns, first) = lns(offload);
         let lacs = [first, Lac::new("127.0.0.1:0"), Lac::new("127.0.0.1:0")];
-        // Session, its LAC and tunnel: two tunnels of the first LAC, two sessions of one tunnel.
+        // The LAC index, tunnel ID and session ID of each session. The first LAC has two tunnels, and the
+        // last tunnel has two sessions.
         let sessions = [
             (0, TUNNEL, 1),
             (1, 0x0204, 1),
@@ -406,7 +408,7 @@ fn several_lacs_and_sizes_at_once() {
     }
 }
 
-/// What each LAC is to receive: session and payload.
+/// Flattens the expected packets into session index, payload and receiving LAC.
 fn each(
     lacs: &[Lac; 3],
     expected: [Vec<(usize, Vec<u8>)>; 3],
@@ -471,8 +473,8 @@ fn what_does_not_leave_as_it_is_goes_one_by_one() {
     assert_eq!(lac.receive().0[58..], payload[4800..]);
 }
 
-/// Fragments inside, never outside, in bursts too: when the way to a LAC becomes narrower its packets are cut from the first one on, and
-/// nobody else's suffer.
+/// Only inner packets are fragmented, also in bursts. When the path MTU to a LAC shrinks, this applies from
+/// the first packet on, and other LACs are unaffected.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn what_does_not_fit_the_way_to_its_lac_any_more_is_cut_inside() {
@@ -500,7 +502,8 @@ fn what_does_not_fit_the_way_to_its_lac_any_more_is_cut_inside() {
     }
 }
 
-/// The payloads of the UDP datagrams for the LAC's subscriber, sorted, `octets` in all. None fills more than the way takes.
+/// Receives and reassembles UDP datagrams with `octets` payload bytes in total, and returns the payloads
+/// sorted. Asserts that no outer packet exceeds the path MTU.
 fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
     let mut pieces: BTreeMap<u16, Vec<(u16, Vec<u8>)>> = BTreeMap::new();
     let mut left = octets;
@@ -528,7 +531,7 @@ fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
     all
 }
 
-/// The first packet that does not fit is answered, and the answer names what does.
+/// The first oversized packet gets a Packet Too Big with the usable MTU.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn who_may_not_be_cut_hears_what_fits_the_way_to_the_lac() {
@@ -562,7 +565,7 @@ fn who_may_not_be_cut_hears_what_fits_the_way_to_the_lac() {
     }
 }
 
-/// The next datagram with a packet of this protocol and more than a few octets: the kernel says more on a device than was asked for.
+/// Returns the next large datagram with this PPP protocol, which skips the kernel's unsolicited packets.
 fn next_of(lac: &Lac, protocol: u8) -> Vec<u8> {
     let is_it = |datagram: &Vec<u8>| datagram.len() > 500 && datagram[6..14].contains(&protocol);
     let mut all = std::iter::repeat_with(|| lac.receive().0);

@@ -1,4 +1,5 @@
-//! A node whose disk is full hands over to the others, with real processes and a small file system of their own. Needs root.
+//! Tests that a node with a full disk hands over its groups, with real processes and a small tmpfs. Needs
+//! root.
 
 #[allow(dead_code, reason = "the tests of the cluster use all of it")]
 #[path = "cluster/site.rs"]
@@ -14,7 +15,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
 use site::{Site, member, stop_all, text};
 
-/// Five segments of the log, the counters, and some space to fill.
+/// Enough for five log segments, the counter files, and some space to fill.
 const SIZE: &str = "size=112m";
 
 fn mount(args: &[&str]) {
@@ -22,7 +23,7 @@ fn mount(args: &[&str]) {
     assert!(status.success(), "mount {args:?}");
 }
 
-/// As a log that has used one of its spare segments finds the disk.
+/// Removes one spare log segment, as if the log had used it, and fills the file system.
 fn fill(folder: &Path) {
     let spare = fs::read_dir(folder)
         .expect("the data folder")
@@ -49,7 +50,7 @@ fn who_has_a_full_disk_owns_nothing_and_does_not_lead_until_it_has_space() {
         mount(&["-t", "tmpfs", "-o", SIZE, "tmpfs", &folder.display().to_string()]);
         stop_all(site.start_three(), Signal::SIGKILL);
         fill(&folder);
-        // The first node has its groups still, and stands for election before the others.
+        // Node 1 still owns its groups, and starts an election before the others.
         let daemons = [1, 2, 3].map(|node| site.start(node));
         site.until_whole(2, &[2, 3]);
         site.until("another node leads", || [2, 3].contains(&site.leader(2)));

@@ -1,4 +1,4 @@
-//! Members whose network falls silent, in a network namespace of its own. Needs root.
+//! Tests the peer transport when the network drops all packets, in its own network namespace. Needs root.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,7 +16,7 @@ use nix::sched::{CloneFlags, unshare};
 
 const CLUSTER: &str = "c-1";
 
-/// For each time that a member went down, whether it was refused.
+/// The `refused` flag of each `on_down` call.
 #[derive(Clone, Default)]
 struct Downs(Arc<Mutex<Vec<bool>>>);
 
@@ -94,7 +94,8 @@ fn wait(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-/// Without a FIN or a reset, the stream times out, does not count as refused, and comes back.
+/// Without a FIN or a reset, the connection times out, is not reported as refused, and is later
+/// re-established.
 #[test]
 fn a_silent_network_is_noticed() {
     let test = thread::spawn(|| {

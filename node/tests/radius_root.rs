@@ -1,4 +1,4 @@
-//! The way to a RADIUS server changes while the node runs, in a network namespace of its own. Needs root.
+//! Tests a change of the route to a RADIUS server at run time, in its own network namespace. Needs root.
 
 use std::net::UdpSocket;
 use std::process::Command;
@@ -15,7 +15,7 @@ use nix::sched::{CloneFlags, unshare};
 
 const SERVER: &str = "198.51.100.1";
 const SECRET: &[u8] = b"s3cret";
-/// Longer than anything here takes; no test asserts a time.
+/// Longer than any step of the test. No assertion depends on timing.
 const LONG: Duration = Duration::from_secs(60);
 
 fn ip(arguments: &str) {
@@ -34,7 +34,7 @@ fn requests_leave_from_the_address_of_the_way_that_there_is() {
     for uplink in ["10.1.1.2", "10.2.1.2"] {
         ip(&format!("addr add {uplink}/32 dev lo"));
     }
-    // The server is on this host, and the route to it says from which address one speaks with it.
+    // The server is on this host, and the route's `src` selects the client's source address.
     let route = |from: &str| {
         ip(&format!(
             "route replace local {SERVER} dev lo table local src {from}"
@@ -80,7 +80,7 @@ fn requests_leave_from_the_address_of_the_way_that_there_is() {
     let mut buffer = [0; 4096];
     let (_, from) = server.recv_from(&mut buffer).expect("a request");
     assert_eq!(from.ip().to_string(), "10.1.1.2");
-    // It is not answered, and comes again.
+    // The request gets no reply, so it is retransmitted over the new route.
     route("10.2.1.2");
     let (length, from) = loop {
         let (length, from) = server.recv_from(&mut buffer).expect("again");

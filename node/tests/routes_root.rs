@@ -1,4 +1,4 @@
-//! What the kernel says of the way to an address, asked as a node does, in a network namespace of its own. Needs root.
+//! Tests the netlink route lookups that a node uses, in their own network namespace. Needs root.
 
 use std::net::IpAddr;
 use std::process::Command;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast::io::netlink::{Found, Netlink};
 use nix::sched::{CloneFlags, unshare};
 
-/// The address that LACs dial, and one of ours that they do not.
+/// The local address that LACs connect to. [`OTHER`] is a local address that they do not use.
 const OWN: &str = "192.0.2.1";
 const OTHER: &str = "10.1.1.2";
 const LAC: &str = "10.10.1.1";
@@ -27,12 +27,12 @@ fn index(device: &str) -> u32 {
 struct Asker(Netlink);
 
 impl Asker {
-    /// The prefix of the route from an address of ours to the LAC, and its interface.
+    /// Returns the prefix length and the interface of the route from a local address to the LAC.
     fn ask(&mut self, from: &str) -> Option<(u8, Option<u32>)> {
         self.ask_for(from, LAC)
     }
 
-    /// As [`Self::ask`], repeated until it gives the expected answer.
+    /// Repeats [`Self::ask`] until it returns `expected`.
     fn expect_soon(&mut self, expected: Option<(u8, Option<u32>)>, what: &str) {
         let deadline = Instant::now() + Duration::from_secs(30);
         while self.ask(OWN) != expected && Instant::now() < deadline {
@@ -76,7 +76,7 @@ fn the_kernel_tells_routes_by_prefix_rule_kind_and_carrier() {
     ip("route replace 10.10.0.0/16 via 10.1.1.1");
     assert_eq!(asker.ask(OWN), Some((16, r1)));
 
-    // The kernel tells of a carrier a moment after it has changed.
+    // The kernel reports a carrier change with a short delay.
     ip("link set far1 down");
     asker.expect_soon(None, "no carrier");
     ip("link set far1 up");
@@ -89,7 +89,7 @@ fn the_kernel_tells_routes_by_prefix_rule_kind_and_carrier() {
     ip("route del 10.10.0.0/16");
     assert_eq!(asker.ask(OWN), Some((0, r2)), "the default one is left");
 
-    // What counts is the way of our answers, which come from the address that LACs dial.
+    // The relevant route is that of our replies, whose source is the address that LACs connect to.
     ip("rule add from 192.0.2.1 lookup 100");
     ip("route add unreachable default table 100");
     assert_eq!(asker.ask(OWN), None, "by the rule");

@@ -1,4 +1,4 @@
-//! The option negotiation automaton (RFC 1661 §4.1), once, for LCP and every network control protocol.
+//! The option negotiation automaton (RFC 1661 §4.1), shared by LCP and all network control protocols.
 //!
 //! ```text
 //!         | State
@@ -78,17 +78,17 @@ pub(crate) enum Event {
     Up,
     /// The lower layer is down.
     Down,
-    /// The administrator wants the layer.
+    /// Administrative Open: the layer should be brought up.
     Open,
-    /// The administrator wants it no more.
+    /// Administrative Close: the layer should be shut down.
     Close,
-    /// TO+: timeout with restarts left.
+    /// TO+: the restart timer expired, and retransmissions remain.
     Timeout,
-    /// TO-: timeout with none left.
+    /// TO-: the restart timer expired, and no retransmissions remain.
     Expired,
     /// RCR+: an acceptable Configure-Request.
     GoodRequest,
-    /// RCR-: an unacceptable one.
+    /// RCR-: an unacceptable Configure-Request.
     BadRequest,
     /// RCA: a valid Configure-Ack.
     Ack,
@@ -100,9 +100,9 @@ pub(crate) enum Event {
     TerminateAck,
     /// RUC: an unknown code.
     UnknownCode,
-    /// RXJ+: a rejection one can live with.
+    /// RXJ+: a Code-Reject or Protocol-Reject that is not fatal.
     TolerableReject,
-    /// RXJ-: a rejection that ends the protocol.
+    /// RXJ-: a Code-Reject or Protocol-Reject that ends the protocol.
     FatalReject,
     /// RXR: Echo-Request, Echo-Reply or Discard-Request.
     Echo,
@@ -111,31 +111,31 @@ pub(crate) enum Event {
 /// Actions (RFC 1661 §4.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// tlu
+    /// `tlu` in the RFC's table.
     ThisLayerUp,
-    /// tld
+    /// `tld` in the RFC's table.
     ThisLayerDown,
-    /// tls
+    /// `tls` in the RFC's table.
     ThisLayerStarted,
-    /// tlf
+    /// `tlf` in the RFC's table.
     ThisLayerFinished,
-    /// irc
+    /// `irc` in the RFC's table.
     InitRestartCount,
-    /// zrc
+    /// `zrc` in the RFC's table.
     ZeroRestartCount,
-    /// scr
+    /// `scr` in the RFC's table.
     SendRequest,
-    /// sca
+    /// `sca` in the RFC's table.
     SendAck,
-    /// scn
+    /// `scn` in the RFC's table.
     SendNakOrReject,
-    /// str
+    /// `str` in the RFC's table.
     SendTerminateRequest,
-    /// sta
+    /// `sta` in the RFC's table.
     SendTerminateAck,
-    /// scj
+    /// `scj` in the RFC's table.
     SendCodeReject,
-    /// ser
+    /// `ser` in the RFC's table.
     SendEchoReply,
 }
 
@@ -147,14 +147,14 @@ use Action::{
 };
 use State::{AckRcvd, AckSent, Closed, Closing, Initial, Opened, ReqSent, Starting, Stopped, Stopping};
 
-/// What to do and where to go; `None` where the RFC's table says that it cannot happen.
+/// The actions and the next state of a transition. `None` if the RFC's table marks the transition as illegal.
 type Step = Option<(&'static [Action], State)>;
 
 const fn step(actions: &'static [Action], next: State) -> Step {
     Some((actions, next))
 }
 
-/// The table above, a row a function.
+/// Looks up a transition in the state table. Each row of the table is one function below.
 pub(crate) fn transition(state: State, event: Event) -> Step {
     match event {
         Event::Up => up(state),
@@ -374,7 +374,8 @@ mod tests {
         Initial, Starting, Closed, Stopped, Closing, Stopping, ReqSent, AckRcvd, AckSent, Opened,
     ];
 
-    /// The RFC's table again, as text, independent of the code above: event, then a cell for each of the ten states.
+    /// A text copy of the RFC's table, independent of the code above. Each row has an event and one cell for
+    /// each of the ten states.
     const TABLE: [(Event, &str); 16] = [
         (Event::Up, "2 irc,scr/6 - - - - - - - -"),
         (Event::Down, "- - 0 tls/1 0 1 1 1 1 tld/1"),

@@ -1,10 +1,11 @@
-//! Why a link ended, in the terms of L2TP's PPP Disconnect Cause (RFC 3145) and of the CDN (RFC 2661 §4.4.2).
+//! The reasons why a PPP link ends, and their mapping to L2TP's PPP Disconnect Cause (RFC 3145) and to CDN
+//! result codes (RFC 2661 §4.4.2).
 
 use crate::auth::AuthMethod;
 use crate::iana::protocol;
 use crate::ncp::Ncp;
 
-/// Which side a cause points at (RFC 3145 §2.1).
+/// The side at which a disconnect cause occurred (RFC 3145 §2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Direction {
@@ -16,33 +17,35 @@ pub enum Direction {
 /// Why a link ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// Closed by the operator or by a limit of the session.
+    /// The operator closed the link, or the session reached a limit.
     Administrative,
-    /// The session has lasted as long as it may.
+    /// The session reached its maximum duration.
     SessionTimeout,
-    /// No user data for as long as the session may idle.
+    /// No user data flowed during the idle timeout.
     IdleTimeout,
-    /// LCP Terminate-Request, from this side.
+    /// The given side sent an LCP Terminate-Request.
     Terminated(Direction),
     /// LCP did not converge.
     LcpTimeout,
-    /// Nothing that looks like LCP was heard.
+    /// No recognizable LCP packet was received.
     NoLcp,
     /// The line is looped back.
     Loop,
     /// Too many echoes without a reply.
     EchoTimeout,
-    /// The peer did not authenticate in time, or no verdict came; `None` where no protocol was asked for.
+    /// The peer did not authenticate in time, or no [`Verdict`](crate::Verdict) arrived. The method is `None`
+    /// if no authentication was requested.
     AuthTimeout(Option<AuthMethod>),
-    /// The peer refuses every authentication protocol that policy allows; this one was offered last.
+    /// The peer refused every allowed authentication protocol. The value is the one offered last.
     AuthUnacceptable(AuthMethod),
-    /// The peer failed to authenticate; `None` where policy refused it without a protocol.
+    /// The peer failed to authenticate. The method is `None` if policy rejected a peer on a link without
+    /// authentication.
     AuthFailed(Option<AuthMethod>),
-    /// Nobody could say whether the peer may come in: no server answered.
+    /// The credentials could not be checked, because no authentication server replied.
     AuthUnavailable(Option<AuthMethod>),
     /// A network control protocol did not converge.
     NcpTimeout(Ncp),
-    /// No network protocol opened, or the last one closed; `None` where none was enabled.
+    /// No network protocol opened, or the last one closed. The value is `None` if none was enabled.
     NoNcp(Option<Ncp>),
     /// No agreement on addresses: too many Naks from the peer (`Direction::Peer`) or to it (`Direction::Local`).
     NoAgreement(Ncp, Direction),
@@ -70,7 +73,7 @@ impl Cause {
         }
     }
 
-    /// The control protocol that the code is about; 0 for the link as a whole.
+    /// Returns the number of the control protocol that the code refers to, or 0 for the whole link.
     pub fn protocol(self) -> u16 {
         match self {
             Self::Administrative | Self::SessionTimeout | Self::IdleTimeout | Self::Terminated(_) => 0,
@@ -104,7 +107,8 @@ impl Cause {
         }
     }
 
-    /// The result code for the CDN: 1 loss of carrier, 3 administrative, 4 no facilities for now, 11 no proper framing.
+    /// Returns the CDN result code: 1 (loss of carrier), 3 (administrative), 4 (temporary lack of facilities)
+    /// or 11 (no appropriate framing).
     pub fn cdn_result(self) -> u16 {
         match self {
             Self::EchoTimeout => 1,

@@ -1,22 +1,22 @@
-//! The options of CCP (RFC 1962), which is spoken only to negotiate MPPE (RFC 3078 §2).
+//! Option negotiation for CCP (RFC 1962), which is used only to negotiate MPPE (RFC 3078 §2).
 //!
-//! | The peer's request | Answer |
+//! | The peer's request | Reply |
 //! |---|---|
 //! | Stateless MPPE with 128-bit keys, and nothing else | Ack |
 //! | MPPE with other bits (40 or 56 bits, stateful, MPPC), or no option | Nak with the acceptable bits |
 //! | A compression method | Reject |
 //!
-//! Both directions must be encrypted, so every disagreement gives CCP up.
+//! Both directions must be encrypted, so CCP fails if either direction cannot be agreed.
 
 use crate::cause::Cause;
 use crate::iana::{ccp_option, mppe_bit};
 use crate::negotiator::{Answer, OptionHandling};
 use crate::packet::ConfigOption;
 
-/// The cause with which a link ends for lack of MPPE. [`crate::mppe::Status`] has the details.
+/// The disconnect cause of a link that ends because MPPE failed. [`crate::mppe::Status`] has the details.
 pub(crate) const GIVEN_UP: Cause = Cause::NoNcp(None);
 
-/// There is only one acceptable value, so the options have no state.
+/// Handles the CCP options. It has no state, because only one value is acceptable.
 #[derive(Debug)]
 pub(crate) struct MppeOptions;
 

@@ -1,40 +1,40 @@
-//! The PPP frame as L2TP carries it (RFC 1661 §2, RFC 1662 §3.1, RFC 2661 §3.1).
+//! Parses and encodes PPP frames as L2TP carries them (RFC 1661 §2, RFC 1662 §3.1, RFC 2661 §3.1).
 //!
 //! ```text
 //!   [FF 03]  protocol (1 or 2 octets)  information
 //! ```
 //!
-//! No flags, no FCS, no stuffing: the LAC took them off. A receiver is lenient: it takes address and control, or not,
-//! and a compressed protocol field, or not, whatever was negotiated. A sender always writes the long form, which
-//! every peer must understand.
+//! The LAC has already removed the flags, the FCS and the byte stuffing. The parser accepts frames with or
+//! without the address and control fields and protocol field compression, regardless of what was negotiated.
+//! The encoder always writes the uncompressed form, which every peer must accept.
 
 use thiserror::Error;
 
 /// Address and control fields of an uncompressed frame.
 const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 
-/// A frame that carries no protocol and information.
+/// The error for a frame that lacks the protocol field or the information field.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum FrameError {
-    /// Nothing, or nothing after `FF 03`.
+    /// The frame is empty, or ends after `FF 03`.
     #[error("frame of {octets} octets has no protocol field")]
     NoProtocol { octets: usize },
-    /// A protocol field that is cut short, or with nothing behind it.
+    /// The protocol field is truncated, or no data follows it.
     #[error("frame of {octets} octets is truncated: no data follows the protocol field")]
     NoInformation { octets: usize },
 }
 
-/// A frame taken apart.
+/// A parsed PPP frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
     /// The protocol number, expanded to its two-octet form.
     pub protocol: u16,
-    /// What follows the protocol field, padding included; never empty.
+    /// The payload after the protocol field, including padding. It is never empty.
     pub information: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    /// Takes a frame apart.
+    /// Parses a frame.
     pub fn parse(octets: &'a [u8]) -> Result<Self, FrameError> {
         let body = octets.strip_prefix(&ADDRESS_CONTROL).unwrap_or(octets);
         let cut = FrameError::NoInformation { octets: octets.len() };
@@ -54,7 +54,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Puts a frame together, in the long form.
+/// Encodes a frame with an uncompressed header.
 pub fn encode(protocol: u16, information: &[u8]) -> Vec<u8> {
     let mut octets = Vec::with_capacity(4 + information.len());
     octets.extend_from_slice(&ADDRESS_CONTROL);
@@ -99,8 +99,8 @@ mod tests {
         }
     }
 
-    /// A valid number has an odd low octet and an even high one (RFC 1661 §2); others are read all the same, and the
-    /// link rejects them like any protocol that it does not speak.
+    /// A valid protocol number has an odd low octet and an even high octet (RFC 1661 §2). Invalid numbers are
+    /// still parsed, and the link rejects them like any unsupported protocol.
     #[test]
     fn s_94_an_invalid_number_is_read_as_it_stands() {
         let frame = Frame::parse(&[0xff, 0x03, 0x00, 0x20, 1]).unwrap();

@@ -1,4 +1,5 @@
-//! Code points of PPP (IANA "Point-to-Point Protocol Field Assignments"; the RFC of each beside it).
+//! PPP protocol numbers, packet codes and option types, from IANA's "Point-to-Point Protocol Field
+//! Assignments".
 
 /// Protocol numbers (RFC 1661 §2).
 pub mod protocol {
@@ -21,7 +22,7 @@ pub mod protocol {
     /// Challenge Handshake Authentication Protocol (RFC 1994).
     pub const CHAP: u16 = 0xc223;
 
-    /// Whether a number is in the range of the network control protocols, spoken here or not.
+    /// Returns whether `number` is in the range of the network control protocols, including unsupported ones.
     pub(crate) const fn is_network_control(number: u16) -> bool {
         matches!(number, 0x8000..=0xbfff)
     }
@@ -42,9 +43,9 @@ pub mod code {
     pub const DISCARD_REQUEST: u8 = 11;
     pub const IDENTIFICATION: u8 = 12;
     pub const TIME_REMAINING: u8 = 13;
-    /// Of CCP (RFC 1962 §2.1).
+    /// Used only by CCP (RFC 1962 §2.1).
     pub const RESET_REQUEST: u8 = 14;
-    /// Of CCP (RFC 1962 §2.1).
+    /// Used only by CCP (RFC 1962 §2.1).
     pub const RESET_ACK: u8 = 15;
 }
 
@@ -106,7 +107,7 @@ pub mod chap_algorithm {
     pub const MS_CHAP_V2: u8 = 0x81;
 }
 
-/// Values of L2TP's Proxy Authen Type AVP that can be used here (RFC 2661 §4.4.5).
+/// The supported values of L2TP's Proxy Authen Type AVP (RFC 2661 §4.4.5).
 pub mod proxy_authen_type {
     pub const CHAP: u16 = 2;
     pub const PAP: u16 = 3;

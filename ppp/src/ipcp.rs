@@ -1,7 +1,8 @@
-//! IPCP: IPv4 addresses and DNS servers (RFC 1332, RFC 1877).
+//! IPCP negotiation of IPv4 addresses and DNS servers (RFC 1332, RFC 1877).
 //!
-//! The peer gets the address that was assigned to it and no other. Header compression, the old IP-Addresses option and
-//! NBNS servers are rejected. Where we have dialled in it is the other way round ([`CallerIpcp`]).
+//! The server accepts only the address that was assigned to the peer. It rejects header compression, the
+//! obsolete IP-Addresses option and NBNS servers. [`CallerIpcp`] is the client side, which obtains its
+//! address from the peer.
 
 use std::net::Ipv4Addr;
 
@@ -11,16 +12,16 @@ use crate::ncp::Ncp;
 use crate::negotiator::{Answer, OptionHandling};
 use crate::packet::ConfigOption;
 
-/// How often a peer that leaves its address out is told to ask for one.
+/// Maximum number of Naks that prompt the peer to add a missing IP-Address option.
 const ADDRESS_HINTS: u32 = 2;
 
-/// How often a peer that insists on another address is rejected before the protocol is given up.
+/// Maximum number of Rejects for a peer that insists on another address, before IPCP fails.
 const ADDRESS_REJECTS: u32 = 1;
 
-/// What IPCP is to agree on.
+/// The addresses that IPCP negotiates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IpcpConfig {
-    /// Our end; may be shared by all links.
+    /// The local address, which all links may share.
     pub local: Ipv4Addr,
     /// The address assigned to the peer.
     pub peer: Ipv4Addr,
@@ -28,11 +29,11 @@ pub struct IpcpConfig {
     pub dns: [Option<Ipv4Addr>; 2],
 }
 
-/// The options of IPCP on one link.
+/// The server's IPCP negotiation state for one link.
 #[derive(Debug)]
 pub(crate) struct IpcpOptions {
     config: IpcpConfig,
-    /// The peer has not refused to hear our address.
+    /// Whether requests include the local address. Cleared when the peer rejects the option.
     announce: bool,
     hints: u32,
     rejects: u32,
@@ -52,7 +53,7 @@ impl IpcpOptions {
         self.config
     }
 
-    /// The value that this option must have; `None` rejects it.
+    /// Returns the value that an option must have, or `None` if the option must be rejected.
     fn wanted(&self, kind: u8) -> Option<Ipv4Addr> {
         match kind {
             ipcp_option::IP_ADDRESS => Some(self.config.peer),
@@ -108,7 +109,8 @@ impl OptionHandling for IpcpOptions {
         })
     }
 
-    /// Our address is not the peer's to choose: it stays as it is, for so many rounds.
+    /// The peer cannot choose the local address. The same address is requested again until Max-Failure is
+    /// exceeded.
     fn naked(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipcp, Direction::Peer));
@@ -116,7 +118,7 @@ impl OptionHandling for IpcpOptions {
         Ok(())
     }
 
-    /// The peer does not want to know our address, the only option that we send: it will do without.
+    /// The peer rejected the local address, which is the only option sent. Later requests omit it.
     fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         self.announce = false;
         Ok(())
@@ -140,21 +142,22 @@ impl OptionHandling for IpcpOptions {
     }
 }
 
-/// IPCP of who has dialled in: he asks for an address, and the server has its own (RFC 1332 §3.3).
+/// The client's IPCP negotiation state. The client requests an address, and accepts the server's own address
+/// (RFC 1332 §3.3).
 #[derive(Debug)]
 pub(crate) struct CallerIpcp {
-    /// Ours; 0.0.0.0 as long as there is none.
+    /// The local address, or 0.0.0.0 until one is assigned.
     pub(crate) own: Ipv4Addr,
-    /// We take no other.
+    /// Whether the local address is configured, so that no other address is acceptable.
     fixed: bool,
-    /// The server has not refused to hear of it.
+    /// Whether requests include the local address. Cleared when the server rejects the option.
     announce: bool,
-    /// The server's, if it names one.
+    /// The server's address, if the server sent one.
     pub(crate) server: Option<Ipv4Addr>,
 }
 
 impl CallerIpcp {
-    /// Goes on from what was agreed before, if anything. `fixed`: the address that it must be.
+    /// Starts from the previously negotiated addresses, if any. `fixed` is the required local address.
     pub(crate) fn new(before: &IpcpConfig, fixed: Option<Ipv4Addr>) -> Self {
         Self {
             own: fixed.unwrap_or(before.local),
@@ -173,7 +176,7 @@ impl CallerIpcp {
     }
 }
 
-/// The address in an option, if it is one.
+/// Returns the address of an IP-Address option, unless it is 0.0.0.0.
 fn named(option: &ConfigOption) -> Option<Ipv4Addr> {
     let octets = option
         .array::<4>()
@@ -208,7 +211,8 @@ impl OptionHandling for CallerIpcp {
         Ok(())
     }
 
-    /// A line between two routers needs no address of its own.
+    /// Continues without a local address unless one is required, because a link between two routers can be
+    /// unnumbered.
     fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         if self.fixed {
             return Err(Cause::AddressRefused(Ncp::Ipcp));

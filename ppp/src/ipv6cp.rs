@@ -1,14 +1,14 @@
-//! IPV6CP: interface identifiers (RFC 5072 §4.1).
+//! IPV6CP negotiation of interface identifiers (RFC 5072 §4.1).
 //!
-//! | the peer's identifier | answer |
+//! | The peer's identifier | Reply |
 //! |---|---|
-//! | not zero, not ours | Ack; where one is set for the peer, Nak with that unless it is this one |
-//! | zero, ours is not | Nak with one for it |
-//! | ours, not zero | Nak with another |
-//! | zero, and so is ours | Reject |
+//! | Nonzero and different from the local one | Ack, or a Nak if the peer must use another, fixed identifier |
+//! | Zero, and the local one is nonzero | Nak with a suggested identifier |
+//! | Nonzero and equal to the local one | Nak with a different identifier |
+//! | Zero, and the local one is zero too | Reject |
 //!
-//! An identifier makes a link-local address and no other; global addresses come by Router Advertisements and DHCPv6, which
-//! are data to this crate.
+//! The identifier only forms the link-local address. Global addresses come from Router Advertisements and
+//! DHCPv6, which this crate treats as user data.
 
 use sha1::{Digest, Sha1};
 
@@ -18,36 +18,36 @@ use crate::ncp::Ncp;
 use crate::negotiator::{Answer, OptionHandling};
 use crate::packet::ConfigOption;
 
-/// An interface identifier; all zero is none.
+/// An IPv6 interface identifier. All zeros means no identifier.
 pub type InterfaceId = [u8; 8];
 
 const NONE: InterfaceId = [0; 8];
 
-/// How often a peer that leaves its identifier out is told to ask for one.
+/// Maximum number of Naks that prompt the peer to add a missing Interface-Identifier option.
 const IDENTIFIER_HINTS: u32 = 2;
 
-/// How often a peer that insists on a bad identifier is rejected before the protocol is given up.
+/// Maximum number of Rejects for a peer that insists on an unacceptable identifier, before IPV6CP fails.
 const IDENTIFIER_REJECTS: u32 = 1;
 
-/// The universal/local bit: an identifier that was made up has it clear (RFC 5072 §4.1).
+/// The universal/local bit, which is clear in a locally generated identifier (RFC 5072 §4.1).
 const UNIVERSAL: u8 = 0x02;
 
-/// What IPV6CP is to agree on.
+/// The interface identifiers that IPV6CP negotiates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ipv6cpConfig {
-    /// Our identifier. The peer may want us to have another.
+    /// The local identifier. The peer may change it with a Nak.
     pub local: InterfaceId,
-    /// The peer's: what it gets if it has none, or must take.
+    /// The identifier for the peer. It is suggested if the peer has none, and required if `fixed` is set.
     pub peer: InterfaceId,
-    /// Whether the peer must take that one; otherwise its own choice stands.
+    /// Whether the peer must use `peer`. Otherwise the peer's own choice is accepted.
     pub fixed: bool,
 }
 
-/// The options of IPV6CP on one link.
+/// The IPV6CP negotiation state of one link.
 #[derive(Debug)]
 pub(crate) struct Ipv6cpOptions {
     config: Ipv6cpConfig,
-    /// The peer has not refused to hear our identifier.
+    /// Whether requests include the local identifier. Cleared when the peer rejects the option.
     announce: bool,
     hints: u32,
     rejects: u32,
@@ -71,7 +71,7 @@ impl Ipv6cpOptions {
         self.config
     }
 
-    /// What we want the peer to take: neither zero nor ours.
+    /// Returns the identifier to suggest to the peer, which is nonzero and differs from the local one.
     fn offer(&self) -> ConfigOption {
         let mut id = self.config.peer;
         if id == NONE || id == self.config.local {
@@ -80,7 +80,8 @@ impl Ipv6cpOptions {
         ConfigOption::new(INTERFACE_IDENTIFIER, id)
     }
 
-    /// What is wrong with the peer's identifier; `None` takes it.
+    /// Returns the Nak or Reject for an unacceptable peer identifier. Otherwise stores the identifier and
+    /// returns `None`.
     fn refuse(&mut self, option: &ConfigOption) -> Option<Answer> {
         let nak = || Some(Answer::Nak(vec![self.offer()]));
         let Some(id) = option.array::<8>() else {
@@ -97,7 +98,7 @@ impl Ipv6cpOptions {
     }
 }
 
-/// An identifier that follows from `id` and is another: not zero, and said to be made up.
+/// Derives a different, nonzero identifier from `id`, with the universal bit clear.
 fn another(id: InterfaceId) -> InterfaceId {
     let [a, b, c, d, e, f, g, h, ..] = <[u8; 20]>::from(Sha1::digest(id));
     [a & !UNIVERSAL, b, c, d, e, f, g, (h & !1) | (!id[7] & 1)]
@@ -113,7 +114,8 @@ impl OptionHandling for Ipv6cpOptions {
         let first = options
             .iter()
             .position(|option| option.kind == INTERFACE_IDENTIFIER);
-        // Compression has gone from the RFC, and there is one identifier an interface.
+        // Reject all other options: compression was removed from the RFC, and an interface has only one
+        // identifier.
         let rejected: Vec<_> = (0..options.len())
             .filter(|at| Some(*at) != first)
             .map(|at| options[at].clone())
@@ -131,7 +133,8 @@ impl OptionHandling for Ipv6cpOptions {
         }
     }
 
-    /// The peer finds ours equal to its own, or is itself told so at the same time: then both think of another.
+    /// A Nak means that the identifiers collide. Adopts the suggested identifier, or derives a new one if
+    /// that also collides, as can happen when both sides send a Nak at the same time.
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer));
@@ -150,7 +153,7 @@ impl OptionHandling for Ipv6cpOptions {
         Ok(())
     }
 
-    /// The peer does not want to know our identifier, the only option that we send: it will do without.
+    /// The peer rejected the local identifier, which is the only option sent. Later requests omit it.
     fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         self.announce = false;
         Ok(())

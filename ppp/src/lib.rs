@@ -2,27 +2,29 @@
 //!
 //! ```text
 //!             frames                    ppp::Link
-//!   peer <-----------------> frame ---> [gate] ---> Machine
+//!   peer <-----------------> frame ---> [gate] ---> PhaseMachine
 //!                                         |           |-- lcp   (Negotiator + LcpOptions)
 //!                     Commit / accepted   |           |-- auth  (PAP, CHAP-MD5, MS-CHAPv2)
 //!                                         |           |-- ccp   (Negotiator + MppeOptions)
 //!   session table <-----------------------+           `-- ncps  (Negotiator + IpcpOptions, ...)
 //! ```
 //!
-//! The crate is pure: no sockets, no clock, no tasks, no entropy. Time comes in as a [`std::time::Duration`] since an
-//! arbitrary fixed origin, randomness as a seed. Feed [`Link`] with `handle_input` and `handle_timeout`, then drain
-//! `poll_output` and ask `poll_timeout` for the next instant of interest.
+//! The crate uses no sockets, clocks, tasks or entropy. The application supplies the time as a
+//! [`std::time::Duration`] since an arbitrary fixed origin, and randomness as a seed. Drive a [`Link`] with
+//! `handle_input` and `handle_timeout`, then drain `poll_output` and get the next deadline from
+//! `poll_timeout`.
 //!
-//! [`Client`] is the other end, for a test call: the same automaton with a subscriber's wishes, and no table to ask.
+//! [`Client`] is the subscriber's side, for test calls. It uses the same automaton with a client's options,
+//! and commits nothing to a session table.
 //!
-//! Invariant: the peer sees a network protocol open, or leave open, only after the owner of the link has said that the
-//! change is accepted ([`Link::commit_accepted`]).
+//! Invariant: the peer sees a network protocol enter or leave the Opened state only after the application has
+//! committed that change and called [`Link::commit_accepted`].
 //!
 //! # Compatibility
 //!
-//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do not remove
-//! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
-//! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
+//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do
+//! not remove or change a public item, and add no variant or field to a public type that is exhaustive.
+//! Extensions go into new `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 pub mod auth;
 mod automaton;

@@ -1,6 +1,6 @@
-//! MPPE (RFC 3078): the keys that MS-CHAPv2 yields (RFC 3079 §3), and the state of a link's negotiation.
+//! MPPE (RFC 3078) modes, negotiation status, and key derivation from MS-CHAPv2 (RFC 3079 §3).
 //!
-//! Only the stateless mode with 128-bit keys is negotiated. Encrypting packets is up to the owner of the link.
+//! Only the stateless mode with 128-bit keys is negotiated. The application encrypts the packets.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ const TO_CLIENT: &[u8] =
 const TO_SERVER: &[u8] =
     b"On the client side, this is the send key; on the server side, it is the receive key.";
 
-/// Whether a link uses MPPE. A later value is stricter.
+/// Whether a link uses MPPE. The variants are ordered from least to most strict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Mode {
@@ -31,7 +31,7 @@ pub enum Mode {
     Required,
 }
 
-/// How far a link has come with MPPE.
+/// The status of a link's MPPE negotiation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Status {
@@ -50,7 +50,7 @@ pub enum Status {
     Interrupted,
 }
 
-/// The start keys of both directions, as one end of the link sees them.
+/// The MPPE start keys for sending and receiving at one end of the link.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keys {
     send: [u8; 16],
@@ -58,12 +58,13 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// For example from MS-MPPE-Send-Key and MS-MPPE-Recv-Key (RFC 2548 §2.4).
+    /// Wraps existing keys, such as those from MS-MPPE-Send-Key and MS-MPPE-Recv-Key (RFC 2548 §2.4).
     pub fn new(send: [u8; 16], receive: [u8; 16]) -> Self {
         Self { send, receive }
     }
 
-    /// The server's keys for a request that `password` has verified. `None` unless the request is of MS-CHAPv2.
+    /// Derives the server's keys from a request that was verified with `password`. Returns `None` unless the
+    /// request uses MS-CHAPv2.
     pub fn of_server(request: &AuthRequest, password: &Secret) -> Option<Self> {
         let Credential::MsChapV2 { response, .. } = &request.credential else {
             return None;

@@ -1,5 +1,7 @@
-//! The network control protocols: users of one [`Negotiator`](crate::negotiator::Negotiator), told apart by their
-//! options alone. A further protocol is a further variant of the enums here.
+//! Dispatches to the network control protocols, IPCP and IPV6CP.
+//!
+//! They share one [`Negotiator`](crate::negotiator::Negotiator) implementation and differ only in their
+//! options. To add a protocol, add a variant to each enum in this file.
 
 use crate::cause::Cause;
 use crate::iana::protocol;
@@ -19,7 +21,7 @@ pub enum Ncp {
 }
 
 impl Ncp {
-    /// Its protocol number.
+    /// Returns the PPP protocol number.
     pub fn protocol(self) -> u16 {
         match self {
             Self::Ipcp => protocol::IPCP,
@@ -37,7 +39,7 @@ impl Ncp {
     }
 }
 
-/// What a network control protocol is to agree on, or has agreed on.
+/// The desired or negotiated configuration of a network control protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NcpConfig {
     Ipcp(IpcpConfig),
@@ -63,7 +65,7 @@ pub(crate) enum NcpOptions {
 }
 
 impl NcpOptions {
-    /// `calling`: we have dialled in, if so.
+    /// Creates the option state. `calling` is set in the client role.
     pub(crate) fn new(config: &NcpConfig, calling: Option<&Calling>) -> Self {
         match (config, calling) {
             (NcpConfig::Ipcp(config), None) => Self::Ipcp(IpcpOptions::new(*config)),
@@ -74,7 +76,7 @@ impl NcpOptions {
         }
     }
 
-    /// What is agreed once both Configure-Acks are there.
+    /// Returns the negotiated configuration, which is final once both sides have sent a Configure-Ack.
     pub(crate) fn agreed(&self) -> NcpConfig {
         match self {
             Self::Ipcp(options) => NcpConfig::Ipcp(options.config()),

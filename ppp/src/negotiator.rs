@@ -1,7 +1,8 @@
-//! Runs the automaton for one protocol: packets and timers become events, actions become packets (RFC 1661 §4, §5).
+//! Runs the automaton for one protocol: turns packets and timeouts into events, and actions into packets
+//! (RFC 1661 §4, §5).
 //!
-//! What the options mean is the business of an [`OptionHandling`]; when an NCP may open is the business of the link.
-//! Echo, Discard and the like never come here: the link answers them, also where no negotiator is alive.
+//! An [`OptionHandling`] interprets the options, and the link decides when an NCP may open. The link also
+//! handles Echo, Discard and similar packets, because it must do so even when no negotiator exists.
 
 use std::time::Duration;
 
@@ -18,57 +19,59 @@ pub(crate) const RESTART_CAP: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Ack,
-    /// Options with the values wanted, in the order of the request; wanted ones that were missing come last.
+    /// The options with acceptable values, in the order of the request. Required options that were missing
+    /// come last.
     Nak(Vec<ConfigOption>),
-    /// Options refused, as they were in the request.
+    /// The rejected options, unchanged from the request.
     Reject(Vec<ConfigOption>),
 }
 
-/// The options of one protocol.
+/// The protocol-specific part of option negotiation.
 pub(crate) trait OptionHandling {
     /// The options of our next Configure-Request.
     fn request(&self) -> Vec<ConfigOption>;
-    /// What to answer to the peer's options; an error gives the protocol up.
+    /// Returns the reply to the peer's options. An error aborts the protocol.
     fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause>;
-    /// The peer wants other values. `exhausted`: it has said so more than Max-Failure times.
+    /// Handles a Configure-Nak. `exhausted` is set once the peer has sent more than Max-Failure Naks.
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause>;
-    /// The peer refuses these of our options.
+    /// Handles a Configure-Reject of these local options.
     fn rejected(&mut self, options: &[ConfigOption]) -> Result<(), Cause>;
-    /// Naks are spent: these options, which would be naked, are rejected instead. An error gives the protocol up.
+    /// Called when these options get a Reject instead of a Nak, because Max-Failure is reached. An error
+    /// aborts the protocol.
     fn nak_becomes_reject(&mut self, _refused: &[ConfigOption]) -> Result<(), Cause> {
         Ok(())
     }
-    /// The reason to give up when Naks are spent and nothing in the request is left to reject.
+    /// Returns the failure cause for when Max-Failure is reached and the request has no option to reject.
     fn disagreement(&self) -> Cause;
 }
 
-/// What a run of the automaton asks of the link.
+/// An output of the automaton, which the link must handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// A packet of this protocol for the peer.
     Send(Vec<u8>),
     Up,
     Down,
-    /// The protocol is done with. `timed_out`: for want of an answer to our Configure-Requests.
+    /// The protocol has finished. `timed_out` is set if the local Configure-Requests went unanswered.
     Finished {
         timed_out: bool,
     },
 }
 
-/// A packet that did not become an event.
+/// The reason why a packet was not passed to the automaton.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// Malformed, or an answer to something we did not say: dropped silently (RFC 1661 §5).
+    /// The packet is malformed or matches no request, and is silently dropped (RFC 1661 §5).
     Discard,
     /// The protocol cannot reach agreement.
     Fatal(Cause),
 }
 
-/// The circumstances of one run.
+/// The inputs and collected effects of one call into a negotiator.
 pub(crate) struct Run<'a> {
     pub(crate) now: Duration,
     pub(crate) config: &'a LinkConfig,
-    /// What the peer can take, in octets; caps a Code-Reject.
+    /// The peer's MRU in octets, which limits the size of a Code-Reject.
     pub(crate) peer_mru: u16,
     pub(crate) effects: Vec<Effect>,
 }
@@ -78,7 +81,7 @@ pub(crate) struct Run<'a> {
 struct Request {
     id: u8,
     options: Vec<u8>,
-    /// A valid answer came; any further one is a duplicate.
+    /// Whether a valid reply has arrived. Any further reply is a duplicate.
     answered: bool,
 }
 
@@ -96,7 +99,7 @@ pub(crate) struct Negotiator {
 }
 
 impl Negotiator {
-    /// A protocol in Initial.
+    /// Creates a negotiator in the Initial state.
     pub(crate) fn new(first_id: u8) -> Self {
         Self {
             state: State::Initial,
@@ -110,7 +113,7 @@ impl Negotiator {
         }
     }
 
-    /// A protocol that was negotiated before: in Opened.
+    /// Creates a negotiator in the Opened state, for a protocol that is already negotiated.
     pub(crate) fn opened(first_id: u8, config: &LinkConfig) -> Self {
         Self {
             state: State::Opened,
@@ -120,7 +123,7 @@ impl Negotiator {
         }
     }
 
-    /// A protocol that the peer may begin: in Stopped.
+    /// Creates a negotiator in the Stopped state, which waits for the peer to begin.
     pub(crate) fn stopped(first_id: u8) -> Self {
         Self {
             state: State::Stopped,
@@ -153,26 +156,27 @@ impl Negotiator {
             }
     }
 
-    /// A fresh identifier.
+    /// Allocates the next packet identifier.
     pub(crate) fn take_id(&mut self) -> u8 {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
         id
     }
 
-    /// Open and Up: the layer below is there already.
+    /// Starts negotiation with the Open and Up events, because the lower layer is already up.
     pub(crate) fn start(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
         self.happen(Event::Open, options, run);
         self.happen(Event::Up, options, run);
     }
 
-    /// Down and Up, the way out of Opened that answers nothing (RFC 1661 §4.4, restart option).
+    /// Restarts negotiation with the Down and Up events. This leaves Opened without replying to any packet
+    /// (RFC 1661 §4.4, restart option).
     pub(crate) fn restart(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
         self.happen(Event::Down, options, run);
         self.happen(Event::Up, options, run);
     }
 
-    /// An event that no packet brought.
+    /// Handles an event that was not triggered by a packet.
     pub(crate) fn happen(&mut self, event: Event, options: &dyn OptionHandling, run: &mut Run<'_>) {
         self.step(event, None, options, run);
     }
@@ -189,7 +193,7 @@ impl Negotiator {
         self.happen(event, options, run);
     }
 
-    /// A packet from the peer.
+    /// Handles a packet from the peer.
     pub(crate) fn handle_packet(
         &mut self,
         packet: &Packet<'_>,
@@ -216,7 +220,8 @@ impl Negotiator {
         Ok(())
     }
 
-    /// What this Configure-Request deserves. From Max-Failure Naks on, a Nak becomes a Reject (RFC 1661 §4.6).
+    /// Determines the reply to a Configure-Request. After Max-Failure Naks, a Nak becomes a Reject
+    /// (RFC 1661 §4.6).
     pub(crate) fn judge(
         &mut self,
         packet: &Packet<'_>,
@@ -245,7 +250,7 @@ impl Negotiator {
         Ok(Answer::Reject(refused))
     }
 
-    /// Lets a judged Configure-Request happen.
+    /// Passes an evaluated Configure-Request to the automaton, which sends the reply.
     pub(crate) fn answer(
         &mut self,
         packet: &Packet<'_>,
@@ -260,7 +265,7 @@ impl Negotiator {
         self.step(event, Some((packet, answer)), options, run);
     }
 
-    /// Whether a Configure-Request means anything in this state; elsewhere its options do not matter.
+    /// Returns whether the options of a Configure-Request are evaluated in this state.
     fn is_negotiating(&self) -> bool {
         match self.state {
             State::Initial | State::Starting | State::Closed | State::Closing | State::Stopping => false,
@@ -268,8 +273,9 @@ impl Negotiator {
         }
     }
 
-    /// Our last Configure-Request, if this answers it. A second answer is a duplicate: were it an event, a peer that
-    /// acknowledges both copies of a retransmitted request would take an open layer down.
+    /// Returns the last sent Configure-Request, if `packet` is the first reply to it. Later replies are
+    /// discarded. Otherwise a peer that acknowledges both copies of a retransmitted request would take an
+    /// open layer down.
     fn outstanding(&mut self, packet: &Packet<'_>) -> Result<&mut Request, Trouble> {
         match &mut self.request {
             Some(request) if request.id == packet.id && !request.answered => Ok(request),
@@ -300,8 +306,9 @@ impl Negotiator {
         Ok(Event::NakOrReject)
     }
 
-    /// A Reject must name options of ours, unchanged and in order. RFC 1661 §5.4 says "proper subset", but a peer
-    /// that refuses everything (IPCP asks for one option) can only say so with the whole set.
+    /// Validates a Configure-Reject, which must list requested options, unchanged and in order. RFC 1661 §5.4
+    /// requires a "proper subset", but the full set is accepted too: IPCP requests only one option, which the
+    /// peer could not reject otherwise.
     fn check_reject(
         &mut self,
         packet: &Packet<'_>,
@@ -326,7 +333,7 @@ impl Negotiator {
         options: &dyn OptionHandling,
         run: &mut Run<'_>,
     ) {
-        // A cell that cannot happen: the peer's timing at worst, and nothing is what it deserves.
+        // Ignore an illegal transition. At worst, the peer's timing caused it.
         let Some((actions, next)) = transition(self.state, event) else {
             return;
         };
@@ -376,7 +383,7 @@ impl Negotiator {
                     let timed_out = event == Event::Expired && configuring;
                     run.effects.push(Effect::Finished { timed_out });
                 }
-                // The lower layer is there; echoes are answered by the link.
+                // The lower layer is always up, and the link answers echoes.
                 Action::ThisLayerStarted | Action::SendEchoReply => {}
             }
         }
@@ -392,14 +399,15 @@ impl Negotiator {
         }
     }
 
-    /// Starts the restart timer and spends one restart; the period doubles up to [`RESTART_CAP`].
+    /// Starts the restart timer and decrements the restart counter. The period doubles up to [`RESTART_CAP`].
     fn start_timer(&mut self, now: Duration) {
         self.restarts_left = self.restarts_left.saturating_sub(1);
         self.deadline = Some(now + self.period);
         self.period = (self.period * 2).min(RESTART_CAP.max(self.period));
     }
 
-    /// A retransmission keeps its identifier, so that a late answer to the first copy counts.
+    /// Sends a Configure-Request. A retransmission keeps its identifier, so that a late reply to the first
+    /// copy is still valid.
     fn send_request(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
         let octets = encode_options(&options.request());
         let id = match &self.request {
@@ -468,7 +476,7 @@ impl Run<'_> {
     }
 }
 
-/// Whether a Code-Reject names a code that no implementation can lack (RFC 1661 §5.6).
+/// Returns whether a Code-Reject refers to a code that every implementation must support (RFC 1661 §5.6).
 fn rejects_basic_code(packet: &Packet<'_>) -> bool {
     packet
         .data

@@ -13,17 +13,18 @@
 
 use thiserror::Error;
 
-/// Octets of code, identifier and length.
+/// Length of the code, identifier and length fields, in octets.
 pub const HEADER: usize = 4;
 
-/// Longest control packet that is looked at, in octets: all fit the default MRU (RFC 1661 §6.1), and what the link keeps
-/// of the peer is bounded.
+/// Maximum length of a control packet, in octets. Control packets fit the default MRU (RFC 1661 §6.1), and
+/// the limit bounds how much peer data a link stores.
 pub const MAX_CONTROL: usize = 1500;
 
-/// Most options that one packet may bring; more than any protocol defines, and it bounds what a packet can allocate.
+/// Maximum number of options in one packet. It is more than any protocol defines, and bounds the memory
+/// allocated per packet.
 pub const MAX_OPTIONS: usize = 64;
 
-/// A packet that is dropped without an answer.
+/// The reason why a packet is malformed. Such a packet is dropped without a reply.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum PacketError {
     #[error("packet of {octets} octets is too short for the header")]
@@ -40,7 +41,7 @@ pub enum PacketError {
     TooManyOptions,
 }
 
-/// A control packet taken apart; what lies beyond its length field is padding and gone.
+/// A parsed control packet, without any padding beyond its Length field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
     pub code: u8,
@@ -49,7 +50,7 @@ pub struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// Takes a packet of a control protocol apart, which is no longer than such packets are.
+    /// Parses a packet of a control protocol, which must not be longer than [`MAX_CONTROL`].
     pub fn parse_control(octets: &'a [u8]) -> Result<Self, PacketError> {
         let packet = Self::parse(octets)?;
         if packet.data.len() > MAX_CONTROL - HEADER {
@@ -60,7 +61,7 @@ impl<'a> Packet<'a> {
         Ok(packet)
     }
 
-    /// Takes a packet apart.
+    /// Parses a packet of any length.
     pub fn parse(octets: &'a [u8]) -> Result<Self, PacketError> {
         let [code, id, high, low, rest @ ..] = octets else {
             return Err(PacketError::Short { octets: octets.len() });
@@ -79,7 +80,7 @@ impl<'a> Packet<'a> {
         }
     }
 
-    /// Puts the packet together. Data beyond what the length field can say is cut.
+    /// Encodes the packet. Data that would overflow the Length field is truncated.
     pub fn encode(&self) -> Vec<u8> {
         let data = &self.data[..self.data.len().min(usize::from(u16::MAX) - HEADER)];
         let length = (HEADER + data.len()) as u16;
@@ -114,7 +115,7 @@ impl ConfigOption {
     }
 }
 
-/// Reads the options that fill `octets`. One that is malformed spoils all (RFC 1661 §6).
+/// Parses all options in `octets`. One malformed option invalidates the whole list (RFC 1661 §6).
 pub fn parse_options(mut octets: &[u8]) -> Result<Vec<ConfigOption>, PacketError> {
     let mut options = Vec::new();
     loop {
@@ -138,7 +139,7 @@ pub fn parse_options(mut octets: &[u8]) -> Result<Vec<ConfigOption>, PacketError
     }
 }
 
-/// Writes options one after the other.
+/// Encodes a list of options.
 pub fn encode_options(options: &[ConfigOption]) -> Vec<u8> {
     let mut octets = Vec::new();
     for option in options {

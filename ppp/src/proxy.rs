@@ -1,8 +1,9 @@
-//! What the LAC negotiated and heard before it handed the call over: proxy LCP and proxy authentication
+//! Validates proxy LCP and proxy authentication, which the LAC performed before it forwarded the call
 //! (RFC 2661 §4.4.5, AVPs 26 to 33).
 //!
-//! It stands only where it is what we would have negotiated ourselves. Everything else, above all what does not parse,
-//! is as if it had not been there: the peer is open with the LAC, and our Configure-Request starts it anew.
+//! The proxy data is used only if the LNS could have negotiated the same result. Unacceptable or malformed
+//! data is ignored. The peer's LCP is then already open, and the LNS's Configure-Request makes the peer
+//! renegotiate.
 
 use crate::auth::{AuthMethod, AuthRequest, Credential, MAX_NAME};
 use crate::iana::{lcp_option, proxy_authen_type};
@@ -13,20 +14,21 @@ use crate::packet::parse_options;
 use crate::random::Random;
 use crate::secret::Secret;
 
-/// The proxy AVPs of an ICCN, as they came.
+/// The proxy AVPs of an ICCN, as received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proxy {
-    /// AVP 26, the options of the peer's first Configure-Request. Tells what the peer wanted; not used.
+    /// AVP 26, the options of the peer's first Configure-Request. It is informational and not used.
     pub initial_received: Option<Vec<u8>>,
-    /// AVP 27, the options of the LAC's last Configure-Request, which the peer acknowledged: ours.
+    /// AVP 27, the options of the LAC's last Configure-Request, which the peer acknowledged. They become the
+    /// local options.
     pub last_sent: Option<Vec<u8>>,
     /// AVP 28, the options of the peer's last Configure-Request, which the LAC acknowledged.
     pub last_received: Option<Vec<u8>>,
-    /// AVP 29.
+    /// AVP 29, Proxy Authen Type.
     pub authen_type: Option<u16>,
-    /// AVP 30.
+    /// AVP 30, Proxy Authen Name.
     pub authen_name: Option<Vec<u8>>,
-    /// AVP 31.
+    /// AVP 31, Proxy Authen Challenge.
     pub authen_challenge: Option<Vec<u8>>,
     /// AVP 32, the low octet: identifier of the challenge (CHAP) or of the request (PAP).
     pub authen_id: Option<u8>,
@@ -35,7 +37,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// LCP as the LAC has left it, if we would have done the same.
+    /// Returns the LCP options that the LAC negotiated, if they are acceptable under `config`.
     pub(crate) fn lcp(&self, config: &LinkConfig, random: Random) -> Option<LcpOptions> {
         let (ours, auth) = accept_ours(self.last_sent.as_deref()?, config)?;
         let received = parse_options(self.last_received.as_deref()?).ok()?;
@@ -46,8 +48,9 @@ impl Proxy {
         }
     }
 
-    /// What the peer presented to the LAC by the method that LCP agreed on, with the identifier that the peer expects
-    /// in the answer. There is no type for MS-CHAPv2, and type 4 ("none") authenticates nobody.
+    /// Returns the identifier that the peer expects in the reply, and the credentials that the LAC collected,
+    /// if they match the negotiated `method`. MS-CHAPv2 has no proxy type, and type 4 ("none") is never
+    /// accepted as authentication.
     pub(crate) fn authentication(&self, method: AuthMethod) -> Option<(u8, AuthRequest)> {
         let id = self.authen_id?;
         let name = self.authen_name.clone().filter(|name| name.len() <= MAX_NAME)?;
@@ -70,7 +73,8 @@ impl Proxy {
     }
 }
 
-/// The options that the LAC sent in our name: each must be one that we could have sent.
+/// Validates the options that the LAC sent on behalf of the LNS. Each must be one that the LNS could have
+/// sent.
 fn accept_ours(octets: &[u8], config: &LinkConfig) -> Option<(Side, Option<AuthMethod>)> {
     let (mut ours, mut auth) = (Side::default(), None);
     for option in parse_options(octets).ok()? {
@@ -91,7 +95,8 @@ fn accept_ours(octets: &[u8], config: &LinkConfig) -> Option<(Side, Option<AuthM
             _ => return None,
         }
     }
-    // Without the option it is 1500. The peer would go on sending packets of that size, and the way to us may not carry them.
+    // Without the option, the MRU is 1500. The peer would keep sending packets of that size, which may not
+    // fit the path to the LNS.
     if !(MIN_MRU..=config.mru).contains(&ours.mru) {
         return None;
     }

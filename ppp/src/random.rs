@@ -1,19 +1,19 @@
-//! A sequence of random octets that grows from one seed.
+//! A seeded random number generator for magic numbers, packet identifiers and challenges.
 //!
-//! ChaCha with twelve rounds: an observer who sees some outputs (magic numbers and ids go over the wire in clear) learns neither the seed
-//! nor the other outputs (challenges). So the seed must come from the system's generator, or one that it has seeded. A block is computed when
-//! it is drawn, so that each of many links keeps its seed alone.
+//! It uses ChaCha12, so an observer of some outputs (magic numbers and identifiers are sent in cleartext)
+//! cannot derive the seed or other outputs (challenges). The seed must come, directly or indirectly, from the
+//! system's generator. Each block is computed on demand, so that a link stores only the seed and a counter.
 
 use std::fmt;
 
 use chacha20::ChaCha12Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 
-/// Where a [`Random`] begins: 128 bits. A number of tests and simulations does as well.
+/// The 128-bit seed of a [`Random`]. Tests and simulations can create one from an integer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Seed([u8; 16]);
 
-/// It would tell every challenge to come.
+/// Hides the seed, which would reveal all future challenges.
 impl fmt::Debug for Seed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Seed(..)")
@@ -32,14 +32,14 @@ impl From<u64> for Seed {
     }
 }
 
-/// A number without a type is one of these.
+/// Allows an untyped integer literal as a seed.
 impl From<i32> for Seed {
     fn from(number: i32) -> Self {
         Self(i128::from(number).to_be_bytes())
     }
 }
 
-/// The sequence; a copy would repeat it, so it is not `Clone`.
+/// A seeded random number generator. It is not `Clone`, because a copy would repeat the sequence.
 #[derive(Debug)]
 pub struct Random {
     seed: Seed,
@@ -85,7 +85,7 @@ impl Random {
         self.word().max(1)
     }
 
-    /// A sequence of its own for a part of the link.
+    /// Derives an independent generator for a part of the link.
     pub(crate) fn fork(&mut self) -> Self {
         Self::new(self.block())
     }

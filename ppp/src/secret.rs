@@ -1,4 +1,4 @@
-//! Octets that must not reach a log and are wiped when dropped.
+//! A wrapper for passwords and secrets that hides them from logs and zeroes them on drop.
 
 use std::fmt;
 
@@ -9,12 +9,12 @@ use zeroize::Zeroize;
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    /// Takes the octets over.
+    /// Wraps the secret bytes.
     pub fn new(octets: impl Into<Vec<u8>>) -> Self {
         Self(octets.into())
     }
 
-    /// The octets. Whoever copies them wipes the copy.
+    /// Returns the secret bytes. The caller must zero any copy that it makes.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }

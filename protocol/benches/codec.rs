@@ -1,4 +1,4 @@
-//! What reading and writing one message costs: `cargo bench -p holdfast-protocol`.
+//! Benchmark of encoding and decoding one message: `cargo bench -p holdfast-protocol`.
 
 use std::hint::black_box;
 
@@ -8,7 +8,7 @@ use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader, DataHeader, d
 use holdfast_protocol::message::{Icrq, Message};
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// Octets of the data message: a full Ethernet frame's worth.
+/// Payload size of the data message in bytes: about one full Ethernet frame.
 const PAYLOAD: usize = 1400;
 
 fn tunnel() -> TunnelId {

@@ -1,7 +1,9 @@
-//! Checks and acknowledges the control messages of an established tunnel without running its [`crate::Connection`].
+//! Checks and acknowledges the control messages of an established tunnel without running its
+//! [`crate::Connection`].
 //!
-//! This deviates from RFC 2661 §5.8, where an acknowledged message has been delivered. It lets a host that cannot
-//! process messages keep the tunnel alive. The connection must later pass the gap with [`crate::Connection::skip_to`].
+//! This deviates from RFC 2661 §5.8, where an acknowledged message has been delivered. It lets a host that
+//! cannot process messages keep the tunnel alive. The connection must later pass the gap with
+//! [`crate::Connection::skip_to`].
 
 use crate::header::{self, ControlHeader};
 use crate::iana::MessageType;
@@ -9,7 +11,7 @@ use crate::ids::TunnelId;
 use crate::v3::iana::{ACK, VERSION};
 use crate::v3::{Control, Header, Secrets};
 
-/// An authentic control message that takes a sequence number, so neither a ZLB nor an ACK.
+/// A validated control message that consumes a sequence number, that is, neither a ZLB nor an ACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sequenced {
@@ -21,7 +23,7 @@ pub struct Sequenced {
     pub kind: Option<MessageType>,
 }
 
-/// The identity of an established tunnel.
+/// Validates and acknowledges the control messages of one established tunnel, without keeping any state.
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledger<'a> {
     pub(crate) local: TunnelId,
@@ -30,7 +32,7 @@ pub struct Acknowledger<'a> {
 }
 
 impl<'a> Acknowledger<'a> {
-    /// For an L2TPv2 tunnel with these tunnel IDs.
+    /// Creates an acknowledger for an L2TPv2 tunnel with these tunnel IDs.
     pub const fn v2(local: TunnelId, peer: TunnelId) -> Self {
         Self {
             local,
@@ -39,7 +41,7 @@ impl<'a> Acknowledger<'a> {
         }
     }
 
-    /// For an L2TPv3 tunnel.
+    /// Creates an acknowledger for an L2TPv3 tunnel.
     pub const fn v3(local: TunnelId, control: &'a Control, secrets: &'a Secrets) -> Self {
         Self {
             local,
@@ -59,7 +61,8 @@ impl<'a> Acknowledger<'a> {
         })
     }
 
-    /// The header of any control message of this tunnel, including a ZLB or an ACK.
+    /// Returns the header if the datagram is a valid control message of this tunnel, including a ZLB or an
+    /// ACK.
     pub(crate) fn authentic<'d>(&self, datagram: &'d [u8]) -> Option<Header<'d>> {
         let header = Header::decode(datagram).ok()??;
         let is_authentic = match self.v3 {
@@ -73,7 +76,7 @@ impl<'a> Acknowledger<'a> {
         is_authentic.then_some(header)
     }
 
-    /// A ZLB with these sequence numbers, or a signed ACK if the tunnel uses digests.
+    /// Builds a ZLB with these sequence numbers, or a signed ACK if the tunnel uses digests.
     pub fn acknowledgement(&self, ns: u16, nr: u16) -> Vec<u8> {
         let (tunnel, session) = (self.peer, None);
         let zlb = ControlHeader {

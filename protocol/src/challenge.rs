@@ -9,8 +9,8 @@ use crate::secret::Secret;
 /// A Challenge Response: an MD5 digest.
 pub type Response = [u8; 16];
 
-/// The response to `challenge`. `carrier` is the message that carries it (SCCRP or SCCCN), whose type is the id
-/// that enters the digest; so a response cannot be mirrored.
+/// Computes the response to `challenge`. `carrier` is the type of the message that carries the response
+/// (SCCRP or SCCCN). That type is the `id` in the digest, so a response cannot be reflected back.
 pub fn response(carrier: MessageType, secret: &Secret, challenge: &[u8]) -> Response {
     let id = carrier.wire() as u8;
     let mut digest = Md5::new();

@@ -1,7 +1,7 @@
-//! The L2TP header, control and data (RFC 2661 §3.1).
+//! The L2TP header of control and data messages (RFC 2661 §3.1).
 //!
-//! Decoding borrows from the datagram and allocates nothing, so that the packet path can use it too. It judges
-//! the header alone: whether the ids are known, and whether the sender is the right one, is the caller's matter.
+//! Decoding borrows from the datagram and allocates nothing, so that the packet path can use it too. Only the
+//! header's format is validated. The caller must check the IDs and the sender.
 
 use thiserror::Error;
 
@@ -20,7 +20,7 @@ pub const CONTROL_HEADER_LEN: usize = 12;
 /// Octets of the longest data header that is ever written, without offset padding.
 pub const MAX_DATA_HEADER_LEN: usize = 14;
 
-/// Why a datagram is discarded on sight: no reply, no state (RFC 2661 §3.1).
+/// A malformed header. The datagram is discarded without a reply or a change of state (RFC 2661 §3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// Fewer octets than the header's own fields need.
@@ -54,9 +54,9 @@ pub enum HeaderError {
 /// A datagram with a valid header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packet<'a> {
-    /// T = 1.
+    /// A control message (T = 1).
     Control(ControlPacket<'a>),
-    /// T = 0.
+    /// A data message (T = 0).
     Data(DataPacket<'a>),
 }
 
@@ -81,7 +81,7 @@ impl ControlPacket<'_> {
 pub struct ControlHeader {
     /// The recipient's tunnel id, if known.
     pub tunnel: Option<TunnelId>,
-    /// The recipient's session id; `None` in messages of the tunnel.
+    /// The recipient's session ID, or `None` in a tunnel-level message.
     pub session: Option<SessionId>,
     /// Sequence number of this message.
     pub ns: u16,
@@ -118,22 +118,22 @@ impl ControlHeader {
     }
 }
 
-/// A data message: its header's fields and the PPP frame. Nr is reserved in data messages and not looked at.
+/// A data message: its header's fields and the PPP frame. Nr is reserved in data messages, and is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DataPacket<'a> {
     /// The recipient's tunnel id; `None` if the field is zero.
     pub tunnel: Option<TunnelId>,
     /// The recipient's session id; `None` if the field is zero.
     pub session: Option<SessionId>,
-    /// The sequence number, if the sender numbers its messages.
+    /// The sequence number, if the message is sequenced.
     pub ns: Option<u16>,
-    /// The P bit: to be handled before others.
+    /// The P bit, which requests priority handling.
     pub priority: bool,
     /// The PPP frame from its address field on.
     pub payload: &'a [u8],
 }
 
-/// What a data header to be sent holds. The ids are the *recipient's*.
+/// The header of an outgoing data message. The IDs are the *recipient's*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DataHeader {
     /// The recipient's tunnel id.
@@ -142,16 +142,16 @@ pub struct DataHeader {
     pub session: SessionId,
     /// Whether to write the Length field.
     pub with_length: bool,
-    /// The sequence number, where messages are numbered.
+    /// The sequence number, for a sequenced session.
     pub ns: Option<u16>,
-    /// Octets of padding before the payload, with the Offset Size field; this side never asks for any.
+    /// The Offset Size field: octets of padding before the payload. Holdfast itself sends no padding.
     pub offset: Option<u16>,
     /// The P bit.
     pub priority: bool,
 }
 
 impl DataHeader {
-    /// The shortest one, with nothing but the ids.
+    /// Creates the minimal header, with only the IDs.
     pub fn short(tunnel: TunnelId, session: SessionId) -> Self {
         Self {
             tunnel,
@@ -163,13 +163,13 @@ impl DataHeader {
         }
     }
 
-    /// Octets that the header takes, offset padding included.
+    /// Returns the header's length in octets, including offset padding.
     pub fn len(&self) -> usize {
         let offset = self.offset.map_or(0, |pad| 2 + usize::from(pad));
         6 + 2 * usize::from(self.with_length) + 4 * usize::from(self.ns.is_some()) + offset
     }
 
-    /// A header is never empty.
+    /// Returns `false`, because a header is never empty.
     pub fn is_empty(&self) -> bool {
         false
     }
@@ -202,7 +202,7 @@ impl DataHeader {
         Some(len)
     }
 
-    /// The message with this payload. `None` if it would exceed 65,535 octets.
+    /// Builds a data message with this payload. Returns `None` if it would exceed 65,535 octets.
     pub fn message(&self, payload: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::with_capacity(self.len() + payload.len());
         out.resize(self.len(), 0);
@@ -227,18 +227,19 @@ impl DataHeader {
     }
 }
 
-/// Reads a datagram's header. Octets beyond the Length field are padding and left out; reserved bits are ignored.
+/// Reads a datagram's header. Octets beyond the Length field are padding and left out; reserved bits are
+/// ignored.
 pub fn decode(datagram: &[u8]) -> Result<Packet<'_>, HeaderError> {
     decode_version(datagram, VERSION)
 }
 
-/// The control header of version 3 has the same layout.
+/// Decodes a header of the given version. The L2TPv3 control header has the same layout as in L2TPv2.
 pub(crate) fn decode_version(datagram: &[u8], version: u16) -> Result<Packet<'_>, HeaderError> {
     let available = datagram.len();
     let short = HeaderError::TooShort { len: available };
     let flags = word(datagram, 0).ok_or(short)?;
     if flags & VERSION_MASK != version {
-        // No version was ever sent in fewer than six octets; saying "too short" first helps nobody.
+        // Report a wrong version before checking the length, because it is the more useful error.
         return Err(HeaderError::Version((flags & VERSION_MASK) as u8));
     }
     let mut message = datagram;
@@ -449,7 +450,7 @@ mod tests {
 
     #[test]
     fn unknown_ids_are_named_and_not_judged() {
-        // The decoder knows no tunnels; it reports the id, and the caller drops what it does not know.
+        // The decoder has no tunnel table. The caller drops messages with unknown IDs.
         assert_eq!(control(&ZLB).header.tunnel, TunnelId::new(0x1001));
     }
 

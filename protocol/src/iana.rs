@@ -12,7 +12,8 @@ pub const VENDOR_ADSL_FORUM: u16 = 3561;
 /// Vendor id under which PPP Disconnect Cause was sent before RFC 3145.
 pub const VENDOR_DISCONNECT_PRESTANDARD: u16 = 43;
 
-/// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). [`MessageType`] is exhaustive, and cannot gain it.
+/// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). [`MessageType`] is exhaustive, and
+/// cannot gain it.
 pub const CSUN: u16 = 28;
 
 /// The value of the Message Type attribute (RFC 2661 §3.2).
@@ -154,7 +155,7 @@ pub mod attribute {
 /// Result codes of StopCCN (RFC 2661 §4.4.2).
 pub mod stop_result {
     pub const GENERAL_REQUEST: u16 = 1;
-    /// The error code says which.
+    /// The error code gives the details.
     pub const GENERAL_ERROR: u16 = 2;
     pub const ALREADY_EXISTS: u16 = 3;
     pub const NOT_AUTHORIZED: u16 = 4;
@@ -167,7 +168,7 @@ pub mod stop_result {
 /// Result codes of CDN (RFC 2661 §4.4.2; 13 and up are later registrations).
 pub mod call_result {
     pub const LOSS_OF_CARRIER: u16 = 1;
-    /// The error code says which.
+    /// The error code gives the details.
     pub const GENERAL_ERROR: u16 = 2;
     pub const ADMINISTRATIVE: u16 = 3;
     pub const NO_FACILITIES_TEMPORARY: u16 = 4;
@@ -185,7 +186,7 @@ pub mod call_result {
     pub const STATE_MACHINE_ERROR: u16 = 16;
 }
 
-/// Error codes, with result 2 of either message (RFC 2661 §4.4.2; 9: RFC 3931).
+/// Error codes for result code 2 of StopCCN or CDN (RFC 2661 §4.4.2; 9: RFC 3931).
 pub mod error_code {
     pub const NONE: u16 = 0;
     pub const NO_CONTROL_CONNECTION: u16 = 1;

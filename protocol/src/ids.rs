@@ -13,7 +13,7 @@ macro_rules! id {
         pub struct $name(NonZeroU16);
 
         impl $name {
-            /// `None` for zero, which no assigned id may be.
+            /// Creates an ID. Returns `None` for zero, which is reserved.
             pub const fn new(value: u16) -> Option<Self> {
                 match NonZeroU16::new(value) {
                     Some(id) => Some(Self(id)),
@@ -21,7 +21,7 @@ macro_rules! id {
                 }
             }
 
-            /// The value as the wire carries it.
+            /// Returns the wire value.
             pub const fn get(self) -> u16 {
                 self.0.get()
             }
@@ -42,34 +42,36 @@ macro_rules! id {
 }
 
 id! {
-    /// Names a tunnel at the side that assigned it. Ours are `group << 8 | index`, unique in the cluster.
+    /// Identifies a tunnel on the side that assigned the ID. Local IDs are `group << 8 | index`, and unique
+    /// in the cluster.
     TunnelId
 }
 
 id! {
-    /// Names a session within its tunnel, at the side that assigned it.
+    /// Identifies a session within its tunnel, on the side that assigned the ID.
     SessionId
 }
 
-/// A group of our tunnels: the unit of ownership in a cluster.
+/// A tunnel group: all tunnels whose local IDs have the same high byte. It is the unit of ownership in a
+/// cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Group(u8);
 
 impl Group {
-    /// How many there are.
+    /// The number of groups.
     pub const COUNT: usize = 256;
 
-    /// By its number.
+    /// Creates a group from its number.
     pub const fn new(number: u8) -> Self {
         Self(number)
     }
 
-    /// Its number.
+    /// Returns the group's number.
     pub const fn get(self) -> u8 {
         self.0
     }
 
-    /// Its place in a table of all groups.
+    /// Returns the group's number as an array index.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
@@ -79,7 +81,7 @@ impl Group {
         (0..=u8::MAX).map(Self)
     }
 
-    /// The group whose number a record has; `None` if there is none.
+    /// Converts a stored group number. Returns `None` if it is out of range.
     pub fn from_record(number: u32) -> Option<Self> {
         u8::try_from(number).ok().map(Self)
     }
@@ -91,16 +93,17 @@ impl fmt::Display for Group {
     }
 }
 
-/// A session by both ids, as its side assigned them.
+/// The tunnel ID and session ID of a session, both assigned by the same side.
 pub type SessionIds = (TunnelId, SessionId);
 
 impl TunnelId {
-    /// The group to which a tunnel id of ours belongs: its high octet.
+    /// Returns the group of a local tunnel ID, which is its high byte.
     pub const fn group(self) -> Group {
         Group((self.get() >> 8) as u8)
     }
 
-    /// The shard, of `shards`, whose socket receives this tunnel of ours: `(group + index) % shards`.
+    /// Returns the shard whose socket receives the packets for this local tunnel ID:
+    /// `(group + index) % shards`.
     ///
     /// `get() % shards` would put the first tunnel of every group on shard 0.
     pub const fn shard(self, shards: usize) -> usize {

@@ -1,17 +1,19 @@
 //! L2TPv2 (RFC 2661) and L2TPv3 (RFC 3931) without sockets, clocks, tasks or entropy.
 //!
-//! * [`header`], [`avp`] and [`message`] read and write octets; [`iana`] has the code points.
-//! * [`Connection`] is a tunnel: the reliable control channel, the state machines of the tunnel and its calls.
+//! * [`header`], [`avp`] and [`message`] encode and decode the wire format; [`iana`] has the code points.
+//! * [`Connection`] is a tunnel: the reliable control channel, and the state machines of the tunnel and its
+//!   calls.
 //! * [`challenge`] authenticates a tunnel.
-//! * [`v3`] has what version 3 adds.
+//! * [`v3`] has the additions for L2TPv3.
 //!
-//! Time is passed in as a [`std::time::Duration`] since an origin of the caller's choice; it never goes back.
+//! The caller passes in the time as a [`std::time::Duration`] since any fixed origin. The time must never
+//! decrease.
 //!
 //! # Compatibility
 //!
-//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do not remove
-//! or change a public item, and add no variant or field to a public type that is exhaustive. Extensions go into new
-//! `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
+//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do
+//! not remove or change a public item, and add no variant or field to a public type that is exhaustive.
+//! Extensions go into new `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 mod acknowledger;
 pub mod avp;

@@ -4,17 +4,17 @@ use std::fmt;
 
 use zeroize::Zeroizing;
 
-/// A shared secret. It is wiped when dropped and never shown.
+/// A shared secret. It is zeroed on drop, and omitted from `Debug`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
-    /// A secret of these octets.
+    /// Creates a secret from its bytes.
     pub fn new(octets: impl Into<Vec<u8>>) -> Self {
         Self(Zeroizing::new(octets.into()))
     }
 
-    /// The octets, for a digest.
+    /// Returns the secret's bytes, for computing a digest.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }

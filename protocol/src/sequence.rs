@@ -1,6 +1,6 @@
 //! Sequence numbers of control messages: the arithmetic modulo 65536 (RFC 2661 §5.8).
 
-/// Half of the number space: what lies that far back, or further, is ahead.
+/// Half of the sequence number space. A number that is at least this far ahead is treated as being behind.
 const HALF: u16 = 0x8000;
 
 /// How far `number` is ahead of `reference`, modulo 65536.

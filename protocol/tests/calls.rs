@@ -1,4 +1,4 @@
-//! Calls, case by case.
+//! Tests the setup, teardown and error cases of incoming calls.
 
 mod support;
 
@@ -39,7 +39,7 @@ fn s_39_a_repeated_icrq_makes_one_session() {
 fn s_70_an_icrq_before_the_tunnel_is_open() {
     let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
     lns.drain();
-    // Out of order, the SCCCN is merely late: the ICRQ waits.
+    // An out-of-order ICRQ is buffered, because the SCCCN may only be delayed.
     let early = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
     assert_eq!(lns.send_numbered(2, None, &early), []);
     lns.send(None, &Message::Scccn(Scccn { response: None }));
@@ -47,7 +47,7 @@ fn s_70_an_icrq_before_the_tunnel_is_open() {
         lns.events()[..],
         [Event::Established, Event::CallRequested { .. }]
     ));
-    // In order, it is an error.
+    // An in-order ICRQ before the SCCCN is an error.
     let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
     lns.drain();
     assert_eq!(stopped(&lns.send(None, &icrq(0x3003))), (7, Some(0)));
@@ -67,7 +67,8 @@ fn s_71_an_icrq_that_names_no_session_is_acknowledged_and_ignored() {
 fn s_72_an_id_given_to_a_new_call_ends_the_old_one() {
     let mut lns = Scripted::with_call(true);
     let sent = lns.send(None, &icrq(0x3003));
-    // Header session 0: the peer must find the old call by our id, not the new one by its own.
+    // The header's session ID is 0, so the peer looks up the old call by our ID. The peer's own ID would
+    // match the new call.
     assert_eq!(disconnected(&sent), (0, 2, Some(5)));
     let Some(Message::Cdn(cdn)) = &sent[0].message else {
         panic!()

@@ -1,11 +1,16 @@
-//! Scenarios as text: each file of `conformance/` is prose and numbered steps, and is read by people and by this.
+//! Runs the conformance scenarios in `conformance/`, which are text files of prose and numbered steps.
 //!
-//! A step is `<number> <verb> <argument>`; any other line is prose. Verbs: `in` a datagram arrives; `out` a
-//! datagram must have left; `accept <peer> <local>`, `disconnect <local>`,
-//! `stop <result> <text>` the owner acts; `wait <seconds>` time passes. Lines with the same number are one turn: what
-//! leaves is looked at when all of them have been done. Nothing else may leave.
+//! A step is `<number> <verb> <argument>`, and any other line is prose. The verbs are:
 //!
-//! The LNS under test: host name `lns1`, secret `tunnel-secret`, challenge 10..1f, tunnel 0x2002.
+//! * `in`: the LNS receives a datagram.
+//! * `out`: the LNS must have sent this datagram.
+//! * `accept <peer> <local>`, `disconnect <local>`, `stop <result> <text>`: actions of the application.
+//! * `wait <seconds>`: time advances.
+//!
+//! Steps with the same number form one turn. At the end of a turn, the LNS must have sent nothing but the
+//! listed datagrams.
+//!
+//! The LNS under test has host name `lns1`, secret `tunnel-secret`, challenge 10..1f and tunnel ID 0x2002.
 
 mod support;
 

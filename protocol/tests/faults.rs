@@ -1,4 +1,4 @@
-//! Malformed and unknown input: what each calls for (RFC 2661 §4.1), through a whole connection.
+//! Tests how a connection reacts to malformed or unknown AVPs and messages (RFC 2661 §4.1).
 
 mod support;
 
@@ -77,7 +77,7 @@ fn s_54_an_unknown_mandatory_avp_clears_the_session_alone() {
     assert_eq!(cdn.result.text, b"AVP 0/999");
     assert_eq!(cdn.assigned_session_id, Some(session(0x4004)));
 
-    // An ICRQ is answered though the id comes after the fault.
+    // The ICRQ gets a CDN even though its session ID follows the unknown AVP.
     let sent = lns.send_body(None, &body(10, &[UNKNOWN, SESSION, SERIAL]));
     assert_eq!(disconnected(&sent), (0x3003, 2, Some(8)));
 
@@ -85,7 +85,7 @@ fn s_54_an_unknown_mandatory_avp_clears_the_session_alone() {
     let sent = lns.send_body(Some(0x4004), &body(15, &[UNKNOWN]));
     assert_eq!(disconnected(&sent), (0x3003, 2, Some(8)));
 
-    // A CDN was clearing it anyway.
+    // A CDN is only acknowledged, because it clears the call anyway.
     let mut lns = Scripted::with_call(true);
     let ns = lns.ns;
     let sent = lns.send_body(Some(0x4004), &body(14, &[UNKNOWN, SESSION]));
@@ -216,7 +216,7 @@ fn s_61_m_of_a_known_avp_does_not_matter() {
     assert_eq!(iccn.rx_speed, Some(9));
 }
 
-/// An ICCN with the named attribute hidden.
+/// Builds an ICCN in which `attribute` is hidden.
 fn hidden_iccn(mandatory: bool, attribute: u16, with_vector: bool) -> Vec<u8> {
     let vector = (true, 0, attribute::RANDOM_VECTOR, &[7; 16][..]);
     let mut octets = if with_vector {
@@ -393,7 +393,8 @@ fn hidden_avps_of_an_sccrq_are_read_in_two_passes() {
     assert!(Message::decode(octets, &Context::default()).is_err());
 }
 
-/// The speeds that a CSUN with these AVPs reports, and its faults. The message must only be acknowledged.
+/// Sends a CSUN with these AVPs, and returns the reported speeds and faults. Asserts that the only reply is
+/// an acknowledgement.
 fn csun(lns: &mut Scripted, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<FaultKind>) {
     let sent = lns.send_body(None, &[&body(28, &[]), avps].concat());
     assert!(only_acknowledged(&sent, lns.connection.progress().received));

@@ -1,5 +1,7 @@
-//! The commit gate: while it is shut, nothing leaves that acknowledges or advances; and rebirth from a snapshot
-//! goes on exactly where the row stands.
+//! Tests the commit gate and restoring a connection from a snapshot.
+//!
+//! The commit gate holds back every message that acknowledges or advances state until that state is
+//! committed. A restored connection continues exactly from the stored state.
 
 mod support;
 
@@ -12,7 +14,7 @@ use holdfast_protocol::*;
 use support::scripted::*;
 use support::{CLEAN, LOSSY, Pair, Side, answer_id, dial, session, tunnel};
 
-/// All that leaves without opening the gate: (Ns, Nr, is a ZLB).
+/// Returns (Ns, Nr, is a ZLB) of every datagram that the connection sends without a further commit.
 fn leaks(connection: &mut Connection, now: Duration) -> Vec<(u16, u16, bool)> {
     let octets = std::iter::from_fn(|| connection.poll_transmit(now));
     let headers = octets.map(|octets| match header::decode(&octets) {
@@ -101,7 +103,7 @@ fn accepting_an_older_progress_releases_no_more_than_that() {
     assert_eq!(lns.connection.messages_from(proposed.queued).count(), 1);
 }
 
-/// A pair whose LNS is reborn from its snapshot after every step of `every`.
+/// Runs a LAC and an LNS, and restores the LNS from its snapshot at intervals of `every`.
 fn run_with_rebirths(path: support::Path, seed: u64, every: Duration, calls: u16) -> Pair {
     let mut pair = Pair::new(challenging(), challenging(), path, seed);
     for call in 1..=calls {

@@ -1,5 +1,7 @@
-//! Ten thousand calls over a hundred tunnels, through a path that loses 5 %, repeats 2 % and reorders, both ways.
-//! Whatever fails must have failed for one reason: the retransmissions of a message were used up.
+//! Tests 10,000 calls in 100 tunnels over a lossy network.
+//!
+//! In both directions, the network drops 5 % of the datagrams, duplicates 2 % and reorders them. The only
+//! permitted failure is that a message exhausts its retransmissions.
 
 mod support;
 
@@ -24,7 +26,8 @@ fn settings(challenge: u8) -> Settings {
     }
 }
 
-/// Sets up, tears down half of the calls from either side, closes the tunnel. Returns calls that came up at both.
+/// Sets up the calls, closes half of them from each side, and closes the tunnel. Returns the number of calls
+/// that were established on both sides.
 fn run_tunnel(seed: u64) -> usize {
     let mut pair = Pair::new(settings(1), settings(2), LOSSY, seed);
     for call in 1..=CALLS {
@@ -80,7 +83,7 @@ fn check_calls_are_up(pair: &mut Pair) {
     assert_eq!(pair.lns().call_count(), usize::from(CALLS));
 }
 
-/// Whether the tunnel died of exhausted retransmissions; any other death fails the test.
+/// Returns whether the tunnel closed because retransmissions were exhausted. Any other reason fails the test.
 fn explained(pair: &Pair) -> bool {
     let mut died = false;
     for (_, _, event) in &pair.events {

@@ -1,5 +1,7 @@
-//! Properties that hold for any input: the codec is its own inverse, decoders never panic, the channel delivers
-//! each message once and in order whatever the path does, and nothing leaves that was not accepted.
+//! Property tests of the codec and the control channel.
+//!
+//! Decoding inverts encoding, and decoders never panic. The channel delivers each message once and in order
+//! on any network, and sends nothing that has not been committed.
 
 mod support;
 
@@ -254,7 +256,7 @@ proptest! {
         let _ = Message::decode(&octets, &context).map_err(|fault| fault.reaction());
     }
 
-    /// Sound messages with a few octets changed reach deeper than noise does.
+    /// Valid messages with a few corrupted octets exercise more of the decoder than random input does.
     #[test]
     fn damaged_messages_never_panic(
         message in message(), hiding in of(hiding()), damage in vec((any::<usize>(), any::<u8>()), 0..6),
@@ -276,7 +278,7 @@ proptest! {
         lns.drain();
     }
 
-    /// What a data header says is what was written, and no datagram makes the decoder panic.
+    /// A data message decodes to the header fields and the payload that were encoded.
     #[test]
     fn data_messages_survive(
         tunnel in tunnel_id(), session in session_id(), with_length: bool, ns in of(any::<u16>()),
@@ -292,7 +294,7 @@ proptest! {
     }
 }
 
-/// Serial numbers of the calls that the LNS was offered, in order.
+/// Returns the serial numbers of the ICRQs that the LNS reported, in order.
 fn offered(pair: &Pair) -> Vec<u32> {
     let serials = pair
         .events
@@ -312,7 +314,7 @@ proptest! {
         seed: u64, loss in 0..30u64, duplicates in 0..30u64, jitter in 1..400u64, windows in (1..20u16, 1..20u16),
     ) {
         let path = Path { loss, duplicates, delay_ms: (1, jitter) };
-        // Here the path may be worse than any peer's patience, which is not what is tested.
+        // The network may be bad enough to exceed normal timeouts. They are not under test, so raise them.
         let patient = |receive_window| Settings {
             receive_window,
             max_retransmits: 60,
@@ -329,8 +331,7 @@ proptest! {
         prop_assert_eq!(pair.count(|event| matches!(event, Event::CallConnected { .. })), 40);
     }
 
-    /// Random inputs, with the gate opened at random: no Nr beyond the accepted one leaves, no Ns beyond the
-    /// released one.
+    /// With random inputs and commits at random times, no sent Nr or Ns is ahead of the committed value.
     #[test]
     fn nothing_leaves_that_was_not_accepted(steps in vec((0..6u8, any::<u16>()), 1..200)) {
         let mut lns = support::scripted::Scripted::open();

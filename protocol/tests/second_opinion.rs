@@ -1,8 +1,9 @@
-//! A second opinion on the codec: the `rl2tp` crate reads what we write and we read what it writes.
+//! Cross-checks the codec against the independent `rl2tp` crate: each decodes what the other encodes.
 //!
-//! It counts the bits of flag octets from the other end than RFC 2661 §3.1 and §4.1 do, so those octets are
-//! translated here; types, lengths and values are compared as they are. It puts the length of the whole AVP into
-//! a hidden value where §4.3 has that of the value alone, so hiding is left to the vectors in `avp/hiding.rs`.
+//! `rl2tp` uses the opposite bit order in flag octets to RFC 2661 §3.1 and §4.1, so the tests convert those
+//! octets. Types, lengths and values are compared unchanged. In a hidden AVP, `rl2tp` stores the length of
+//! the whole AVP, but §4.3 requires the length of the value. Hiding is therefore checked by the test vectors
+//! in `avp/hiding.rs` instead.
 
 use holdfast_protocol::avp::*;
 use holdfast_protocol::header::ControlHeader;
@@ -25,14 +26,15 @@ fn session() -> SessionId {
     SessionId::new(0x3003).expect("not zero")
 }
 
-/// Turns the flag octets of a control message around; the second time back.
+/// Converts the flag octets of a control message between the bit orders of `rl2tp` and the RFC.
 fn translate(message: &mut [u8], to_rfc: bool) {
     let flags = if to_rfc { [0xc8, 0x02] } else { [0x13, 0x20] };
     message[..2].copy_from_slice(&flags);
     let mut at = 12;
     while at < message.len() {
         let octet = message[at];
-        // M, H, and the two high bits of the length change ends; the reserved bits are clear.
+        // M, H and the two high bits of the length move to the other end of the octet. The reserved bits are
+        // clear.
         message[at] = octet.reverse_bits() & 0xc3;
         let high = if to_rfc { octet >> 6 } else { octet & 3 };
         message[at] &= if to_rfc { 0xc0 } else { 0x03 };
@@ -41,7 +43,7 @@ fn translate(message: &mut [u8], to_rfc: bool) {
     }
 }
 
-/// What `rl2tp` makes of our message, and we of what it makes of that.
+/// Returns `message` as decoded by `rl2tp`, and our decoding of what `rl2tp` then encodes.
 fn there_and_back(message: &Message) -> (rl2tp::ControlMessage, Message) {
     let mut octets = message.encode(HEADER, None);
     translate(&mut octets, false);
@@ -60,7 +62,7 @@ fn there_and_back(message: &Message) -> (rl2tp::ControlMessage, Message) {
     )
 }
 
-/// A message of each type with all that it may have, hence the length.
+/// Returns one message of each type, with its optional AVPs, which is why the function is long.
 fn samples() -> Vec<Message> {
     let sccrq = Sccrq {
         framing: 3,

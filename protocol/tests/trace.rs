@@ -1,6 +1,8 @@
-//! A complete exchange, octet for octet, both ways: tunnel with mutual authentication, a call, HELLO, teardown.
+//! Tests encoding and decoding against the exact bytes of a complete exchange: tunnel setup with mutual
+//! authentication, a call, HELLO and teardown.
 //!
-//! Secret `tunnel-secret`; LAC tunnel 0x1001, session 0x3003; LNS tunnel 0x2002, session 0x4004.
+//! The secret is `tunnel-secret`. The LAC has tunnel 0x1001 and session 0x3003, and the LNS has tunnel 0x2002
+//! and session 0x4004.
 
 use holdfast_protocol::avp::{Context, DisconnectCause, ResultCode};
 use holdfast_protocol::challenge;

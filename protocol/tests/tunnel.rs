@@ -1,4 +1,4 @@
-//! Setup and end of a tunnel, case by case.
+//! Tests the setup, authentication, keepalive and teardown of a tunnel.
 
 mod support;
 
@@ -139,7 +139,7 @@ fn s_20_an_lns_that_cannot_prove_itself_is_refused() {
 
 #[test]
 fn s_21_a_mirrored_challenge_and_a_response_for_another_message_fail() {
-    // The peer sends us our own challenge and hands our response back.
+    // Reflection attack: the peer sends the LNS's own challenge, and then returns the LNS's response.
     let mirrored = Sccrq {
         challenge: Some(vec![0x5a; 16]),
         ..sccrq()

@@ -52,7 +52,7 @@ enum Command {
 impl Cli {
     /// Runs the subcommand. An error means that it could not be run; a failed check is an exit code.
     pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
-        // Those that make namespaces see to these themselves.
+        // Subcommands that create namespaces install their own cleanup.
         if matches!(self.command, Command::Restart(_) | Command::Faults(_)) {
             cleanup::install()?;
         }

@@ -1,4 +1,4 @@
-//! The `holdfast-testbed` program: one subcommand for each way to attack a daemon.
+//! The `holdfast-testbed` binary, with one subcommand for each kind of test.
 
 mod cli;
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Holds the manual against the programs: every command is one, every fragment of a file is read, every link leads somewhere, and
-//! what is named of the code is there.
+//! Checks the manual against the code: commands and configuration examples must parse, links must resolve,
+//! and named paths and counters must exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,17 +12,17 @@ use holdfast_testbed::suites::purity::crate_sources;
 
 use crate::cli::Cli;
 
-/// What a fragment of a configuration need not repeat.
+/// Mandatory sections, appended to configuration examples that omit them.
 const POOL: &str = "\n[[pool]]\nname = \"a-pool-of-the-test\"\nprefixes = [\"10.255.0.0/24\"]\n";
 const LAC: &str = "\n[[lac]]\nname = \"a-lac-of-the-test\"\nhost_name = \"*\"\n";
 
-/// A page, by its path from the workspace's root.
+/// A manual page. `path` is relative to the workspace root.
 pub struct Page {
     pub path: PathBuf,
     pub text: String,
 }
 
-/// What stands between two fences.
+/// A fenced code block.
 struct Fragment<'a> {
     language: &'a str,
     text: String,
@@ -59,7 +59,7 @@ impl Page {
         fragments
     }
 
-    /// The text without fragments.
+    /// Returns the text without its code blocks.
     fn prose(&self) -> String {
         let mut is_inside = false;
         let lines = self.text.lines().filter(|line| {
@@ -70,14 +70,14 @@ impl Page {
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    /// What stands between backticks.
+    /// Returns the inline code spans.
     fn spans(&self) -> Vec<String> {
         let prose = self.prose();
         let spans = prose.split('`').skip(1).step_by(2);
         spans.map(|span| span.replace('\n', " ")).collect()
     }
 
-    /// As links name them.
+    /// Returns the link anchors of the page's headings.
     fn anchors(&self) -> BTreeSet<String> {
         let heads = self.text.lines().filter(|line| line.starts_with('#'));
         let anchor = |head: &str| {
@@ -91,7 +91,7 @@ impl Page {
     }
 }
 
-/// One of our programs with its arguments, if a line calls one.
+/// Returns the argument parser and the arguments, if the line runs one of the project's programs.
 fn call(line: &str) -> Option<(clap::Command, Vec<&str>)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let rest = |from: usize| words[from..].to_vec();
@@ -140,7 +140,7 @@ fn commands_are_taken() {
     assert!(seen > 20, "the manual has commands");
 }
 
-/// Tables and sentences name commands in short: their subcommands and flags have to be there.
+/// Tables and prose abbreviate commands, so only their subcommands and flags are checked.
 #[test]
 fn commands_in_short_are_there() {
     let mut seen = 0;
@@ -199,7 +199,8 @@ fn fragments_of_the_configuration_are_read() {
     assert!(seen > 5, "the manual has fragments");
 }
 
-/// Units of systemd and files of FreeRADIUS: not read as those do, but what calls us, and brackets.
+/// The checks are shallow: `holdfast` command lines in systemd units, and balanced braces in FreeRADIUS
+/// files.
 #[test]
 fn fragments_of_other_files_hold_together() {
     for page in pages() {
@@ -225,7 +226,7 @@ fn fragments_of_other_files_hold_together() {
                 }
                 // The suite `chart` renders these.
                 "yaml" if page.path.ends_with("kubernetes.md") => {}
-                // The suite `monitoring` has Prometheus judge these.
+                // The suite `monitoring` validates these with Prometheus.
                 "yaml" => assert!(
                     text.contains("scrape_configs:"),
                     "{place}: no configuration of Prometheus"
@@ -320,7 +321,6 @@ fn path_exists(path: &str) -> bool {
     places.iter().any(|place| place.exists())
 }
 
-/// Paths and counters.
 #[test]
 fn what_is_named_of_the_code_is_there() {
     let node: String = crate_sources(workspace(), "node")

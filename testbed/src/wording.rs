@@ -91,7 +91,7 @@ fn prose(text: &str) -> String {
 
 /// The non-standard words of a text, each with its replacement.
 fn findings(text: &str) -> Vec<String> {
-    // A comma separates phrases: "name, server" is not "name server".
+    // A comma separates phrases: `name, server` does not match `name server`.
     let prose = prose(text).replace(',', " _ ");
     let words = prose.split(|c: char| !c.is_alphanumeric() && c != '_');
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();

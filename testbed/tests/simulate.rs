@@ -1,4 +1,4 @@
-//! The simulator as a process of its own: its lines in and out.
+//! Tests the load generator as a child process, through its JSON control protocol.
 
 use std::net::UdpSocket;
 use std::path::Path;

@@ -1,7 +1,8 @@
 //! Bugs that the simulation can switch on in Holdfast's own code, to prove that it finds them.
 //!
-//! Each bug is an `if` on [`is_planted`] where the mistake would be made. Without the feature `enabled`, that function is the constant
-//! `false`. With it, a bug is active only on a thread that has called `plant`, which the daemon never does.
+//! Each bug is an `if` on [`is_planted`] at the place where the error would be made. Without the feature
+//! `enabled`, that function is the constant `false`. With it, a bug is active only on a thread that has
+//! called `plant`, which the daemon never does.
 
 pub mod table_panic;
 
@@ -93,7 +94,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// Whether it matters only where the quorum is lost for long.
+    /// Returns whether the bug shows only during a long loss of the quorum (ride-through).
     pub fn is_of_ride_through(self) -> bool {
         matches!(
             self,
@@ -101,7 +102,7 @@ impl Bug {
         )
     }
 
-    /// Whether only the checks of bills and leftovers can find it.
+    /// Returns whether only the checks of billing and of leaked state can find the bug.
     pub fn is_of_billing(self) -> bool {
         matches!(
             self,
@@ -109,7 +110,7 @@ impl Bug {
         )
     }
 
-    /// Whether it matters only where links fail.
+    /// Returns whether the bug shows only when a node loses its routes to the LACs or the core.
     pub fn is_of_ways(self) -> bool {
         matches!(
             self,
@@ -118,20 +119,20 @@ impl Bug {
     }
 }
 
-/// Whether this thread runs with the bug.
+/// Returns whether the bug is enabled on this thread.
 #[inline]
 pub fn is_planted(bug: Bug) -> bool {
     cfg!(feature = "enabled") && PLANTED.get() & 1 << bug as u32 != 0
 }
 
-/// From now on, this thread runs with these bugs and no others.
+/// Enables exactly these bugs on this thread.
 #[cfg(feature = "enabled")]
 pub fn plant(bugs: impl IntoIterator<Item = Bug>) {
     PLANTED.set(bugs.into_iter().fold(0, |bits, bug| bits | 1 << bug as u32));
     REMEMBERED.take();
 }
 
-/// For a bug that caches what it must not: the first value that this thread has passed for `key`.
+/// Returns the first value that this thread has passed for `key`. Used by bugs that wrongly cache a value.
 pub fn first_value(key: &[u8], value: &[u8]) -> Vec<u8> {
     REMEMBERED.with_borrow_mut(|known| {
         known

@@ -1,7 +1,8 @@
-//! A panic of the session table, for tests with real processes.
+//! Injects a panic into the session table, for tests with real processes.
 //!
-//! A test build panics when a user's session gets its row, if `HOLDFAST_TEST_TABLE_PANIC` is `apply:USER` or
-//! `derive:USER`. A process without the variable stands for a fixed binary. Other builds never read it.
+//! A test build panics when a user's session row is written, if `HOLDFAST_TEST_TABLE_PANIC` is `apply:USER`
+//! or `derive:USER`. A process without the variable simulates a binary with the bug fixed. Other builds never
+//! read the variable.
 
 /// The environment variable. The package build checks that its binary does not contain this name.
 pub const VARIABLE: &str = "HOLDFAST_TEST_TABLE_PANIC";

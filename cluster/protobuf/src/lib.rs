@@ -1,8 +1,8 @@
-//! What `raft` 0.7 uses of protobuf 2, for prost messages.
+//! Replacement for the parts of protobuf 2 that `raft` 0.7 uses, implemented with prost.
 //!
-//! `raft` asks for the `protobuf` crate even with its prost codec: for one trait and one error type. The last
-//! release of that line has a known hole (RUSTSEC-2024-0437), so this stands in for it through
-//! `[patch.crates-io]`. Nothing else may use it.
+//! Even with its prost codec, `raft` depends on the `protobuf` crate for one trait and one error type. The
+//! last 2.x release has a known vulnerability (RUSTSEC-2024-0437), so this crate replaces it through
+//! `[patch.crates-io]`. No other crate may use it.
 
 use std::fmt;
 
@@ -22,15 +22,15 @@ impl std::error::Error for ProtobufError {
     }
 }
 
-/// The calls that `raft` makes on its messages.
+/// The methods that `raft` calls on its messages.
 pub trait Message {
-    /// The encoded size in octets.
+    /// Returns the encoded size in bytes.
     fn compute_size(&self) -> u32;
 
-    /// Encodes the message. It cannot fail; the shape is protobuf 2's.
+    /// Encodes the message. Never fails: the `Result` only matches the signature in protobuf 2.
     fn write_to_bytes(&self) -> Result<Vec<u8>, ProtobufError>;
 
-    /// Decodes `bytes` over the message.
+    /// Decodes `bytes` and merges the fields into the message.
     fn merge_from_bytes(&mut self, bytes: &[u8]) -> Result<(), ProtobufError>;
 }
 

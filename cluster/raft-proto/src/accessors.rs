@@ -1,6 +1,6 @@
-//! The accessors that `raft` calls, in the manner of protobuf 2's generated code.
+//! The field accessors that `raft` calls, in the style of protobuf 2's generated code.
 //!
-//! An absent sub-message reads as its default, as protobuf has it.
+//! As usual in protobuf, an absent sub-message reads as its default.
 
 use std::mem::take;
 use std::sync::OnceLock;
@@ -70,7 +70,7 @@ impl SnapshotMetadata {
 }
 
 impl Snapshot {
-    /// Whether there is no snapshot: none has index zero.
+    /// Returns whether this is the empty placeholder. A real snapshot never has index 0.
     pub fn is_empty(&self) -> bool {
         self.get_metadata().index == 0
     }

@@ -1,10 +1,10 @@
-//! Changes of membership, in both forms that `raft` knows.
+//! Raft membership changes, in both formats: `ConfChange` and `ConfChangeV2`.
 
 use std::borrow::Cow;
 
 use crate::eraftpb::{ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
-/// One change to one member.
+/// Creates a membership change for one node.
 pub fn new_conf_change_single(node_id: u64, change_type: ConfChangeType) -> ConfChangeSingle {
     ConfChangeSingle {
         node_id,
@@ -12,7 +12,7 @@ pub fn new_conf_change_single(node_id: u64, change_type: ConfChangeType) -> Conf
     }
 }
 
-/// Reads changes as `v1 l2 r3`: make 1 a voter, 2 a learner, remove 3.
+/// Parses changes such as `v1 l2 r3`: make node 1 a voter, make node 2 a learner, remove node 3.
 pub fn parse_conf_change(text: &str) -> Result<Vec<ConfChangeSingle>, String> {
     text.split_ascii_whitespace().map(parse_one).collect()
 }
@@ -29,7 +29,7 @@ fn parse_one(token: &str) -> Result<ConfChangeSingle, String> {
     Ok(new_conf_change_single(node_id, change_type))
 }
 
-/// Writes what `parse_conf_change` reads.
+/// Formats changes in the syntax of `parse_conf_change`.
 pub fn stringify_conf_change(changes: &[ConfChangeSingle]) -> String {
     let words: Vec<String> = changes
         .iter()
@@ -45,15 +45,15 @@ pub fn stringify_conf_change(changes: &[ConfChangeSingle]) -> String {
     words.join(" ")
 }
 
-/// Either form of a change of membership.
+/// A membership change in either format.
 pub trait ConfChangeI {
-    /// As the newer form.
+    /// Converts the change to `ConfChangeV2`.
     fn into_v2(self) -> ConfChangeV2;
 
-    /// As the newer form, borrowed where it is one.
+    /// Returns the change as a `ConfChangeV2`, borrowed if it already is one.
     fn as_v2(&self) -> Cow<'_, ConfChangeV2>;
 
-    /// The older form, if it is one.
+    /// Returns the change if it is a `ConfChange`.
     fn as_v1(&self) -> Option<&ConfChange>;
 }
 
@@ -91,7 +91,8 @@ impl ConfChangeI for ConfChangeV2 {
 }
 
 impl ConfChangeV2 {
-    /// `None` for a change made the simple way; otherwise whether the joint configuration is left by itself.
+    /// Returns `None` if the change needs no joint consensus. Otherwise returns whether Raft leaves the joint
+    /// configuration automatically.
     pub fn enter_joint(&self) -> Option<bool> {
         match self.get_transition() {
             ConfChangeTransition::Auto if self.changes.len() <= 1 => None,

@@ -1,8 +1,8 @@
-//! Comparing memberships.
+//! Comparison of Raft membership configurations.
 
 use crate::eraftpb::ConfState;
 
-/// Whether two configurations have the same members; order means nothing.
+/// Returns whether two configurations have the same members, in any order.
 #[must_use]
 pub fn conf_state_eq(left: &ConfState, right: &ConfState) -> bool {
     let same = |left: &[u64], right: &[u64]| {

@@ -1,8 +1,8 @@
 //! The messages of the `raft` crate, on prost 0.14.
 //!
 //! The published `raft-proto` needs either protobuf 2 or `protoc` and prost 0.11. This crate takes its place
-//! through `[patch.crates-io]`: the same messages, compiled by protox, with the accessors that `raft` 0.7 calls.
-//! It adds nothing of its own.
+//! through `[patch.crates-io]`: the same messages, compiled by protox, with the accessors that `raft` 0.7
+//! calls. It adds nothing of its own.
 
 mod accessors;
 mod confchange;
@@ -17,7 +17,7 @@ pub mod eraftpb {
     include!(concat!(env!("OUT_DIR"), "/eraftpb.rs"));
 }
 
-/// The names that `raft::prelude` hands on.
+/// The types that `raft::prelude` re-exports.
 pub mod prelude {
     pub use crate::eraftpb::{
         ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry,

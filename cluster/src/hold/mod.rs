@@ -1,8 +1,8 @@
-//! Relays that wait: for the owner of a group whose last one is dead, or for our own `apply` to reach the epoch
-//! that a relay names.
+//! Queue for relayed control messages that cannot be delivered yet during a failover.
 //!
-//! A queue keeps the order of arrival in a tunnel, refuses what exceeds its bounds and gives back what got too
-//! old, so that both can be counted. It does not know what an item is, nor who owns a group.
+//! A message waits if its group's owner is dead, or if it carries an epoch that this node has not applied
+//! yet. The queue keeps the arrival order within each tunnel. Items that overflow or expire are returned to
+//! the caller, which counts them. The queue is independent of the item type and of group ownership.
 
 #[cfg(test)]
 mod tests;
@@ -16,24 +16,24 @@ use holdfast_protocol::{Group, TunnelId};
 use crate::ids::Epoch;
 use crate::limits::{HELD_MAX, HELD_MS, HELD_PER_TUNNEL_MAX};
 
-/// The queue is full; the item comes back to be dropped and counted.
+/// The queue is full. Contains the rejected item, for the caller to drop and count.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Overflow<T>(pub T);
 
-/// Items that wait for an epoch of their tunnel's group. Not more than [`HELD_PER_TUNNEL_MAX`] a tunnel and
-/// [`HELD_MAX`] in all, each for [`HELD_MS`].
+/// Holds items until their tunnel's group reaches a given epoch. The limits are [`HELD_PER_TUNNEL_MAX`] items
+/// per tunnel, [`HELD_MAX`] in total, and [`HELD_MS`] per item.
 #[derive(Debug)]
 pub struct HoldQueue<T> {
-    /// By tunnel and arrival, so that those of a tunnel, and of a group, are neighbours in order.
+    /// Sorted by tunnel ID and then by arrival, so the items of a tunnel or group form one range.
     items: BTreeMap<Place, Held<T>>,
-    /// By arrival, which is the order of the deadlines too: all are held equally long.
+    /// Keyed by arrival number. All items have the same timeout, so this is also deadline order.
     deadlines: BTreeMap<u64, (Duration, TunnelId)>,
     arrivals: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
-    /// A plain number, so that a group has a first one.
+    /// A `u16` instead of a `TunnelId`, so that the range of group 0 can start at 0.
     tunnel: u16,
     arrival: u64,
 }
@@ -56,11 +56,11 @@ impl<T> Default for HoldQueue<T> {
 }
 
 impl<T> HoldQueue<T> {
-    /// Holds an item until its group has reached an epoch: for a dead owner the next one, for a relay from
-    /// beyond our table the one that it names.
+    /// Holds an item until its group reaches `epoch`. Pass the next epoch if the owner is dead, or the epoch
+    /// in the relayed message if that is ahead of the local table.
     ///
     /// # Errors
-    /// The tunnel or the whole queue is full.
+    /// The limit for the tunnel or for the whole queue is reached.
     pub fn hold(
         &mut self,
         now: Duration,
@@ -84,8 +84,8 @@ impl<T> HoldQueue<T> {
         Ok(())
     }
 
-    /// The group has reached an epoch: takes out what waited for it or for an earlier one, tunnel by tunnel, each
-    /// in the order of arrival. What waits for a later epoch stays.
+    /// Removes and returns the group's items that wait for `epoch` or an earlier one, sorted by tunnel and
+    /// then by arrival. Items that wait for a later epoch stay queued.
     pub fn release(&mut self, group: Group, epoch: Epoch) -> Vec<(TunnelId, T)> {
         let first = u16::from(group.get()) << 8;
         let due: Vec<Place> = self
@@ -97,7 +97,7 @@ impl<T> HoldQueue<T> {
         due.into_iter().filter_map(|place| self.take(place)).collect()
     }
 
-    /// Takes out what was held for too long, the oldest first.
+    /// Removes and returns the expired items, oldest first.
     pub fn expire(&mut self, now: Duration) -> Vec<(TunnelId, T)> {
         let due: Vec<Place> = self
             .deadlines
@@ -111,17 +111,17 @@ impl<T> HoldQueue<T> {
         due.into_iter().filter_map(|place| self.take(place)).collect()
     }
 
-    /// When [`Self::expire`] has something to do.
+    /// Returns the time at which to call [`Self::expire`] next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.deadlines.values().next().map(|(deadline, _)| *deadline)
     }
 
-    /// Items held.
+    /// Returns the number of queued items.
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether nothing is held.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
@@ -132,7 +132,7 @@ impl<T> HoldQueue<T> {
     }
 }
 
-/// The places of all arrivals of these tunnels.
+/// Returns the key range that covers all items of the tunnels `first..=last`.
 fn places(first: u16, last: u16) -> RangeInclusive<Place> {
     let from = Place {
         tunnel: first,

@@ -1,4 +1,4 @@
-//! Bounds, order and time of the queue.
+//! Tests of the hold queue's limits, ordering and expiry.
 
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Against a plain list: the same items come out, none is lost, doubled or too old.
+    /// Compares the queue with a plain list: no item is lost, duplicated or held too long.
     #[test]
     fn every_item_leaves_once_as_in_a_plain_list(steps in proptest::collection::vec((step(), 0u64..400), 0..200)) {
         let mut queue = HoldQueue::default();

@@ -1,8 +1,11 @@
-//! Who lives and hands over to those who can do more: a node that has lost its way to the LACs or to the core, and one whose disk is full.
+//! Ranks degraded members (no route to the LACs or the core, full disk, stalled threads), and transfers the
+//! leadership away from a leader that is sick or has a full disk.
 //!
-//! With a full disk a node keeps up with the log on a reserve and takes no new call. Its groups go as those of a node without a way
-//! do (see `takeover`); and it does not lead: a leader whose reserve ends would take the cluster's control along.
-//! Nothing is given back by itself when there is space again. A sick node ([`Health`]) gives up its groups and the leadership in the same way.
+//! A node with a full disk keeps writing the log into spare segments, and accepts no new calls. Its groups
+//! move like those of a node without routes (see `takeover`). It also gives up the leadership, because a
+//! leader that runs out of spare segments would stop the whole cluster's control plane. Nothing moves back
+//! automatically when space is freed. A sick node ([`Health`]) likewise gives up its groups and the
+//! leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,23 +17,24 @@ use crate::limits::{ASIDE_PATIENCE_MS, ASIDE_RETRY_MS};
 use crate::table::Ownership;
 use crate::ways::{Extent, Ways};
 
-/// How much of its work a living member can do: between the two.
+/// Lower and upper bounds on the level of service that a live member can provide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// What others can count on.
+    /// The level that the member can certainly provide.
     pub surely: Extent,
-    /// What it would do at best.
+    /// The level that the member can provide at best.
     pub perhaps: Extent,
 }
 
 impl Service {
-    /// Of a member with a hung thread.
+    /// The service level of a member with a hung thread.
     const NONE: Self = Self {
         surely: Extent::Nothing,
         perhaps: Extent::Nothing,
     };
 
-    /// Of a member that says so. With a full disk it keeps its tunnels and takes no call.
+    /// Derives the service level from a member's reachability and disk state. A member with a full disk can
+    /// maintain its tunnels, but accepts no new calls.
     pub fn of(ways: Ways, full: bool) -> Self {
         let most = if full { Extent::Part } else { Extent::Whole };
         Self {
@@ -40,7 +44,8 @@ impl Service {
     }
 }
 
-/// Those of `nodes` who can surely do most of their work, and so get groups: everybody does what nothing is said of.
+/// Returns the `nodes` with the highest guaranteed service level, which are the ones that may get groups. A
+/// node that is missing from `services` is assumed to be fully capable.
 pub fn most_able(mut nodes: Vec<NodeId>, services: &BTreeMap<NodeId, Service>) -> Vec<NodeId> {
     let surely = |node: &NodeId| services.get(node).map_or(Extent::Whole, |service| service.surely);
     let most = nodes.iter().map(surely).max();
@@ -48,22 +53,22 @@ pub fn most_able(mut nodes: Vec<NodeId>, services: &BTreeMap<NodeId, Service>) -
     nodes
 }
 
-/// A leader on its way out.
+/// Progress of a leadership transfer away from this node.
 #[derive(Debug, Default)]
 pub(super) struct Aside {
-    /// Since when its disk is full or it is sick.
+    /// When this leader became sick or its disk filled up.
     since: Option<Duration>,
-    /// When it last tried to pass the lead on.
+    /// Time of the last attempt to transfer the leadership.
     tried: Option<Duration>,
 }
 
 impl Liveness {
-    /// Whether this node's disk is full: the others hear of it with what they are told anyway.
+    /// Sets whether this node's disk is full, which it reports in its probes and acknowledgements.
     pub fn set_full(&mut self, full: bool) {
         self.full = full;
     }
 
-    /// The living members whose disks are full.
+    /// Returns the live members whose disks are full.
     pub fn full(&self) -> BTreeSet<NodeId> {
         let says =
             |(node, peer): (&NodeId, &Peer)| (peer.state == State::Alive && peer.full).then_some(*node);
@@ -71,18 +76,18 @@ impl Liveness {
         self.peers.iter().filter_map(says).chain(own).collect()
     }
 
-    /// The members that cannot serve all calls for a reason that probes do not carry. They lose their groups as if
-    /// their disks were full, but may still lead.
+    /// Sets the members that cannot serve all calls for a reason that probes do not carry. They lose their
+    /// groups as if their disks were full, but may still be the leader.
     pub fn set_unfit_members(&mut self, members: BTreeSet<NodeId>) {
         self.unfit_members = members;
     }
 
-    /// This node's health, which it reports in its probes.
+    /// Sets this node's health, which it reports in its probes.
     pub fn set_health(&mut self, health: Health) {
         self.health = health;
     }
 
-    /// The health of the living members, including this node.
+    /// Returns the health of each live member, including this node.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
         let nodes = self.peers.keys().chain([&self.me]);
         nodes
@@ -90,7 +95,7 @@ impl Liveness {
             .collect()
     }
 
-    /// `None` if the member is not alive.
+    /// Returns a member's health, or `None` if it is not alive.
     pub(super) fn health_of(&self, node: NodeId) -> Option<Health> {
         if node == self.me {
             return Some(self.health);
@@ -99,7 +104,7 @@ impl Liveness {
         (peer.state == State::Alive).then_some(peer.health)
     }
 
-    /// How much of their work the living members can do, this node among them.
+    /// Returns the service level of each live member, including this node.
     pub fn services(&self) -> BTreeMap<NodeId, Service> {
         let limited = &self.full() | &self.unfit_members;
         let service = |(node, ways)| match self.health_of(node) {
@@ -109,8 +114,8 @@ impl Liveness {
         self.ways().into_iter().map(service).collect()
     }
 
-    /// Who of `voters`, best first, is to lead in place of this node, which is sick or has a full disk: once it owns no groups any more, or nobody
-    /// has taken them for [`ASIDE_PATIENCE_MS`].
+    /// Picks a new leader from `voters` (sorted best first) if this leader is sick or has a full disk.
+    /// Returns `None` until this node's groups have moved or [`ASIDE_PATIENCE_MS`] has passed.
     pub fn pass_lead_to(&mut self, now: Duration, groups: &[Ownership], voters: &[NodeId]) -> Option<NodeId> {
         if !(self.full || self.health.is_sick()) || !self.leads() {
             self.aside = Aside::default();

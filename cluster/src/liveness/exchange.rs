@@ -1,6 +1,7 @@
-//! Probes, their acknowledgements, and what follows from either.
+//! Sends and handles the probes (heartbeats) between members, and the acknowledgements that carry leases.
 //!
-//! Each may come twice, by two ways. The first copy counts; it and what is older say nothing new later.
+//! Each message may arrive twice, over UDP and over TLS. The first copy is used. Duplicates and older
+//! messages are ignored.
 
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ use crate::limits::{LONELY_MS, PROBE_INTERVAL_MS};
 use crate::timers::Timers;
 
 impl Liveness {
-    /// Comes first at each input: a judge that is late gives everybody that much more time, whether it is its timer
-    /// that comes late or a message that it finds after a stall.
+    /// Extends all members' deadlines by the time that this node's own timer is overdue, so that a local
+    /// stall does not make others appear down. Runs first on every input, because after a stall a message may
+    /// be handled before the timer.
     pub(super) fn wake(&mut self, now: Duration) {
         let Some(lateness) = now.checked_sub(self.next_round) else {
             return;
@@ -32,7 +34,7 @@ impl Liveness {
         self.is_alive(self.view.leader) && self.members.is_quorum(|node| self.is_alive(node))
     }
 
-    /// One round: the same probe to everybody.
+    /// Starts a probe round: sends the same probe to every other member.
     pub(super) fn probe(&mut self, now: Duration) {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
@@ -129,7 +131,8 @@ impl Liveness {
         Ok(())
     }
 
-    /// Says when leader or quorum have been missing for long, and when they are back.
+    /// Emits `Output::Lonely` when the leader or the quorum has been missing for too long, and when both are
+    /// back.
     pub(super) fn check_connected(&mut self, now: Duration) {
         if self.has_leader_and_quorum() {
             self.connected = now;
@@ -142,7 +145,8 @@ impl Liveness {
         }
     }
 
-    /// The sending time of the newest probes that a quorum acknowledged as our followers. `MAX` if we alone are one.
+    /// Returns the send time of the newest probes that a quorum acknowledged as followers of this node.
+    /// Returns `MAX` if this node is a quorum on its own.
     pub(super) fn quorum_sent(&self) -> Option<Duration> {
         self.members.reached(|node| match node == self.me {
             true => Some(Duration::MAX),
@@ -150,7 +154,7 @@ impl Liveness {
         })
     }
 
-    /// Until when this node, as leader, is fresh; zero: not now.
+    /// Returns when this node's lease as leader expires, or zero if it has none.
     pub(super) fn own_lease(&self) -> Duration {
         if self.view.applied < self.inherited {
             return Duration::ZERO;

@@ -1,8 +1,9 @@
-//! Whether a node that is alive also does its work.
+//! Detects sick nodes, whose threads stall or hang although the node still answers probes.
 //!
-//! Probes prove only that one thread runs now and then. A [`Monitor`] adds up the stalls of all threads that a tunnel needs, and the node
-//! reports the result in its probes. The leader moves the groups of a hung node to any node that works, and those of a stalling node only to a
-//! healthy one. If all nodes are slow, each becomes unsteady before the first one counts as stalling, so no groups move.
+//! Probes prove only that one thread runs occasionally. A [`Monitor`] adds up the stalls of all threads that
+//! a tunnel needs, and the node reports the result in its probes. The leader moves the groups of a hung node
+//! to any working node, and those of a stalling node only to a healthy one. If all nodes are slow, each
+//! becomes unsteady before the first one is classified as stalling, so no groups move.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,21 +16,21 @@ use crate::ids::NodeId;
 use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
 use crate::ways::{Extent, Ways};
 
-/// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A second one within [`RELAPSE`] counts in
-/// full.
+/// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A
+/// second one within [`RELAPSE`] is added in full.
 const LONG_STALL: Duration = Duration::from_millis(500);
 const RELAPSE: Duration = Duration::from_secs(60);
-/// Checks are at most 50 ms apart, so time beyond this between two checks means that the process did not run. A CPU quota, which stops the
-/// process for most of every 100 ms, shows only in this way.
+/// Checks are at most 50 ms apart, so any gap beyond this threshold means that the process did not run. This
+/// is the only sign of a CPU quota, which stops the process for most of every 100 ms.
 const CHECK_IS_LATE: Duration = Duration::from_millis(75);
-/// The score falls by the time that the node runs, divided by this.
+/// The stall score decreases by the elapsed time divided by this value.
 const DECAY: u32 = 10;
-/// Scores from which a node is unsteady or stalling, and the highest score.
+/// The stall score at which a node becomes unsteady.
 const UNSTEADY: Duration = Duration::from_millis(600);
 const STALLING: Duration = Duration::from_millis(1_500);
 const SCORE_MAX: Duration = Duration::from_millis(2_000);
 
-// When nodes recover from a common fault, the last one stops stalling before the first one is well.
+// When nodes recover from a common fault, the last one must stop stalling before the first one is healthy.
 const _: () = assert!(SCORE_MAX.as_millis() * (DECAY as u128) < RECOVERY_MS as u128);
 
 /// The state of a node's threads, from best to worst.
@@ -38,11 +39,12 @@ pub enum Health {
     /// All threads make progress.
     #[default]
     Well,
-    /// The node has begun to stall, or is recovering. It keeps its groups, but does not relieve a stalling node.
+    /// The node has begun to stall, or is recovering. It keeps its groups, but takes none from a stalling
+    /// node.
     Unsteady,
-    /// Its threads stall repeatedly.
+    /// The node's threads stall repeatedly.
     Stalling,
-    /// One of its threads has stopped, while the rest of the process runs.
+    /// One thread has stopped, while the rest of the process runs.
     Hung,
 }
 
@@ -75,7 +77,7 @@ impl From<Health> for ReportedHealth {
     }
 }
 
-/// The nodes that are not sick, or all of them if all are.
+/// Removes the sick nodes from `nodes`, unless all of them are sick.
 pub fn without_sick(mut nodes: Vec<NodeId>, health: &BTreeMap<NodeId, Health>) -> Vec<NodeId> {
     let works = |node: &NodeId| health.get(node).is_none_or(|health| !health.is_sick());
     if nodes.iter().any(works) {
@@ -87,7 +89,7 @@ pub fn without_sick(mut nodes: Vec<NodeId>, health: &BTreeMap<NodeId, Health>) -
 /// Derives a node's [`Health`] from the pauses of its threads.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    /// Recent stalled time.
+    /// The stall score: the sum of recent stalls, which decays over time.
     score: Duration,
     checked: Duration,
     /// The end of the last stall.
@@ -100,8 +102,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// A thread made no progress during this time. Time that overlaps an earlier stall counts once, because a stopped process stalls all its
-    /// threads. Returns whether the pause counts as a new stall.
+    /// Records a period in which a thread made no progress. Overlap with an earlier stall is counted only
+    /// once, because a stopped process stalls all its threads. Returns whether the pause is a new stall.
     pub fn handle_pause(&mut self, pause: Range<Duration>) -> bool {
         let mut new = pause.end.saturating_sub(pause.start.max(self.stalled));
         if new < Duration::from_millis(THREAD_STALL_MS) {
@@ -118,7 +120,8 @@ impl Monitor {
         true
     }
 
-    /// The node's health now; to be called every 50 ms or more often. `is_hung`: a thread has been silent for longer than its limit.
+    /// Updates and returns the node's health. Call this at least every 50 ms. `is_hung` means that a thread
+    /// has reported no progress for longer than its limit.
     pub fn check(&mut self, now: Duration, is_hung: bool) -> Health {
         let elapsed = now.saturating_sub(self.checked).min(LONG_STALL);
         self.score = self.score.saturating_sub(elapsed / DECAY);
@@ -126,7 +129,7 @@ impl Monitor {
             self.score = (self.score + elapsed.saturating_sub(CHECK_IS_LATE)).min(SCORE_MAX);
         }
         self.checked = now;
-        // The lower threshold keeps a node near the limit from changing its routes with every stall.
+        // Hysteresis: a node near the limit must not change its routes with every stall.
         self.is_stalling = self.score >= if self.is_stalling { UNSTEADY } else { STALLING };
         let is_recovering = (self.sick).is_some_and(|sick| now < sick + Duration::from_millis(RECOVERY_MS));
         let health = match () {
@@ -142,19 +145,20 @@ impl Monitor {
     }
 }
 
-/// What a member's probe says about its fitness to stand in for another node.
+/// The fields of a member's probe that show whether the member can take over from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// Of its threads.
+    /// The health of the member's threads.
     pub health: Health,
-    /// What it can surely do with its routes.
+    /// The service level that the member's routes guarantee.
     pub extent: Extent,
 }
 
 impl Report {
-    /// Reads a probe without a detector, which may hang together with the table's thread. `None` for anything but the probe of a member that
-    /// has started and follows a leader.
+    /// Decodes a probe without using the failure detector, which may hang together with the table's thread.
+    /// Returns `None` unless the datagram is a probe from a member that has finished starting and has a
+    /// leader.
     pub fn of_probe(octets: &[u8]) -> Option<Self> {
         let Body::Probe(probe) = Datagram::decode(octets).ok()?.body? else {
             return None;
@@ -177,7 +181,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// A process with three threads that is stopped and runs in turns.
+    /// A simulated process with three threads that is alternately stopped and resumed.
     #[derive(Default)]
     struct Process {
         monitor: Monitor,

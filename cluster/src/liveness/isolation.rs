@@ -1,25 +1,36 @@
-//! Until when a node that hears nothing may go on forwarding, and what no node that still forwards can have missed.
+//! Limits how long a partitioned node keeps forwarding, and determines when a released address is safe to
+//! reuse.
 //!
-//! A node may hold a session in its forwarding table that the others have removed, and forward for it until it has passed its
-//! *isolation limit*: so long after the last time at which it *followed* the group. It followed at `s` if it sent a probe at `s`
-//! which the leader of its view acknowledged with a lease, and has since applied what the leader said then that it had applied; or,
-//! as leader, if `s` is the sending time of the newest probes that a quorum acknowledged. A process that has not followed yet does
-//! not forward.
+//! A partitioned node may still forward for a session that the other members have removed. It stops when the
+//! *isolation limit* has passed since it was last *in sync* with the leader:
 //!
-//! # Why nobody forwards for long what was released
+//! * A follower was in sync at time `s` if it sent a probe at `s`, its leader acknowledged that probe with a
+//!   lease, and it has since reached the applied index in that acknowledgement.
+//! * The leader was in sync at `s` if `s` is the send time of the newest probes that a quorum acknowledged.
 //!
-//! Let a release be applied anywhere at `t`. So it was committed by then, and whoever leads from then on has applied it
-//! before it gives leases; the leader that committed it may speak of less for as long as one lease, while it does not run. So a node
-//! that followed at `t + lease` or later has applied the release, and one that has not stops at `t + lease + limit` by its own
-//! clock: whatever is known of it, [`wait`] after `t` is enough.
+//! A process that has never been in sync does not forward.
 //!
-//! Mostly it need not take that long. The *horizon* is an index that every member has applied which still forwards. Anybody may
-//! take the least of what the members last said. A leader leaves out those to whom nobody can have given a lease for
-//! [`wait`]: it has given none, and before it led its predecessors' leases ended within one. A horizon that was right once stays so,
-//! for indexes only grow, and who begins anew at a lower one does not forward before it has followed; so the members tell each
-//! other their horizons, and the highest is everybody's.
+//! # Why all nodes stop forwarding for a released address
 //!
-//! A member that was removed may not know, and counts until it must have stopped.
+//! Suppose that any node applies a release at time `t`. The release was committed by then, so every later
+//! leader applies it before granting leases. The leader that committed it can report a lower applied index
+//! for at most one lease, if it is stalled. A node that was in sync at `t + lease` or later has therefore
+//! applied the release. Any other node stops forwarding at `t + lease + limit` on its own clock. So it is
+//! always enough to wait for [`wait`] after `t`, even without any information about that node.
+//!
+//! # The horizon
+//!
+//! Usually the wait is much shorter. The *horizon* is a log index that has been applied by every member that
+//! still forwards. Any node may compute it as the minimum of the applied indexes that the members last
+//! reported. The leader excludes members that cannot have received a lease for the duration of [`wait`]: it
+//! has granted them none, and the leases of earlier leaders expired within one lease of its election.
+//!
+//! A valid horizon stays valid, because applied indexes only grow, and a process that restarts at a lower
+//! index does not forward until it is in sync. The members therefore exchange their horizons, and all use the
+//! highest.
+//!
+//! A removed member may not have received its removal, so it is included until it must have stopped
+//! forwarding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,24 +40,26 @@ use crate::ids::NodeId;
 use crate::limits::ISOLATION_LIMIT_S;
 use crate::timers::Timers;
 
-/// How long after a release was applied here nobody forwards any more who has not applied it. A tenth is for clocks that differ in
-/// their rate. The longest lease is assumed, because the timers may change meanwhile.
+/// Returns how long after this node applies a release every other node has either applied it or stopped
+/// forwarding. The extra 10 % cover differences in clock rate. The longest lease is assumed, because the
+/// timers may change meanwhile.
 pub fn wait(limit: Duration) -> Duration {
     limit + limit / 10 + Timers::LONGEST.lease_wait()
 }
 
-/// What one node knows of its own isolation and of the others'.
+/// Tracks when this node was last in sync with the leader, and the horizon of the cluster.
 #[derive(Debug)]
 pub(super) struct Isolation {
     limit: Duration,
-    /// When this node last followed the group.
+    /// When this node was last in sync with the leader.
     followed: Option<Duration>,
-    /// It has followed at this time once it has applied so much. The oldest one: the next comes soon enough.
+    /// A time and a log index: once this node has applied the index, it was in sync at that time. Only the
+    /// oldest pair is stored, because new ones arrive frequently.
     due: Option<(Duration, u64)>,
-    /// When this node's view began.
+    /// When the leader or the term last changed.
     view_since: Duration,
     horizon: u64,
-    /// Members that were removed: what they had applied, and when they were.
+    /// Removed members, each with its applied index and the time of its removal.
     departed: BTreeMap<NodeId, (u64, Duration)>,
 }
 
@@ -62,12 +75,13 @@ impl Isolation {
         }
     }
 
-    /// The leader acknowledged with a lease what was sent at `sent`, and has applied `applied`.
+    /// Records that the leader granted a lease for the probe sent at `sent`, and reported the index
+    /// `applied`.
     pub(super) fn hear(&mut self, sent: Duration, applied: u64) {
         self.due.get_or_insert((sent, applied));
     }
 
-    /// This node has applied `applied`.
+    /// Records this node's applied index, which may bring it in sync.
     pub(super) fn advance(&mut self, applied: u64) {
         if let Some((sent, _)) = self.due.take_if(|(_, index)| *index <= applied) {
             self.follow(sent);
@@ -78,12 +92,12 @@ impl Isolation {
         self.followed = self.followed.max(Some(at));
     }
 
-    /// Another leader, another term, or none. What the last leader said holds on.
+    /// Records a change of leader or term. Acknowledgements from the previous leader remain valid.
     pub(super) fn change_view(&mut self, now: Duration) {
         self.view_since = now;
     }
 
-    /// A member says that every node which still forwards has applied so much.
+    /// Raises the horizon to `horizon`, if that is higher.
     pub(super) fn learn(&mut self, horizon: u64) {
         self.horizon = self.horizon.max(horizon);
     }
@@ -92,7 +106,7 @@ impl Isolation {
         self.departed.insert(node, (applied, now));
     }
 
-    /// Removed members that are members again speak for themselves.
+    /// Drops the entries of removed members that have rejoined, because they report their own index again.
     pub(super) fn return_of(&mut self, members: &BTreeSet<NodeId>) {
         self.departed.retain(|node, _| !members.contains(node));
     }
@@ -103,12 +117,14 @@ impl Isolation {
 }
 
 impl Liveness {
-    /// How long this node may forward without following the group; the same in all members.
+    /// Sets how long this node may forward while out of sync with the leader. All members must use the same
+    /// value.
     pub fn set_isolation_limit(&mut self, limit: Duration) {
         self.isolation.limit = limit;
     }
 
-    /// Until when this node may forward user data: `None` for ever, in a group of one; zero: not yet.
+    /// Returns until when this node may forward subscriber traffic. Zero means not yet, and `None` means no
+    /// limit, in a cluster of one.
     pub fn forward_until(&self) -> Option<Duration> {
         if self.members.is_alone(self.me) {
             return None;
@@ -117,8 +133,8 @@ impl Liveness {
         Some(self.isolation.followed.map_or(Duration::ZERO, until))
     }
 
-    /// The last log entry that every node has applied which still forwards: what it released, or any before it, anybody may have.
-    /// In a group of one, anything.
+    /// Returns the last log index applied by every node that still forwards. Addresses released up to this
+    /// index can be reassigned. In a cluster of one, this is `u64::MAX`.
     pub fn horizon(&self) -> u64 {
         match self.members.is_alone(self.me) && self.isolation.departed.is_empty() {
             true => u64::MAX,
@@ -126,7 +142,7 @@ impl Liveness {
         }
     }
 
-    /// As leader, this node follows itself while a quorum follows it.
+    /// Marks this node as in sync if it is the leader and a quorum acknowledges its probes.
     pub(super) fn follow_self(&mut self, now: Duration) {
         let lease = self.own_lease();
         if self.leads() && now < lease {
@@ -135,7 +151,7 @@ impl Liveness {
         }
     }
 
-    /// Looks how far all are that still forward.
+    /// Recomputes the horizon from the applied indexes of all nodes that may still forward.
     pub(super) fn look_at_horizon(&mut self, now: Duration) {
         let wait = wait(self.isolation.limit);
         self.isolation

@@ -1,23 +1,23 @@
-//! Who belongs to the cluster, and what a quorum of them is.
+//! Cluster membership and quorum calculations for the failure detector.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ids::NodeId;
 
-/// The members as raft's configuration has them. All are probed; only voters make a quorum.
+/// The members in Raft's configuration. All are probed, but only voters form a quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Those who vote.
+    /// The voting members.
     pub voters: BTreeSet<NodeId>,
-    /// During a joint change of membership the voters of before; otherwise empty.
+    /// The previous voters during a joint-consensus membership change; otherwise empty.
     pub outgoing: BTreeSet<NodeId>,
-    /// Those who receive the log without a vote.
+    /// The members that receive the log but do not vote.
     pub learners: BTreeSet<NodeId>,
 }
 
 impl Members {
-    /// Voters only.
+    /// Creates a membership that has only voters.
     pub fn voting(voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self {
             voters: voters.into_iter().collect(),
@@ -25,13 +25,13 @@ impl Members {
         }
     }
 
-    /// Every member, in order.
+    /// Returns all members.
     pub fn all(&self) -> BTreeSet<NodeId> {
         let sets = [&self.voters, &self.outgoing, &self.learners];
         sets.into_iter().flatten().copied().collect()
     }
 
-    /// Whether this node is a quorum by itself.
+    /// Returns whether `node` is the only voter.
     pub(super) fn is_alone(&self, node: NodeId) -> bool {
         self.outgoing.is_empty() && self.voters.len() == 1 && self.voters.contains(&node)
     }
@@ -42,7 +42,7 @@ impl Members {
         !self.voters.is_empty() && self.quorums().all(majority)
     }
 
-    /// The latest time that a quorum has reached, each member by its own `time`.
+    /// Returns the latest `t` such that a quorum of members has `time(member) >= t`.
     pub(super) fn reached(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<Duration> = set.iter().filter_map(|node| time(*node)).collect();
@@ -53,7 +53,7 @@ impl Members {
         times?.into_iter().min()
     }
 
-    /// The earliest time behind which a quorum lies entirely.
+    /// Returns the earliest `t` such that a quorum of members has `time(member) <= t`.
     pub(super) fn behind(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<Duration> = set.iter().filter_map(|node| time(*node)).collect();
@@ -64,7 +64,7 @@ impl Members {
         times?.into_iter().max()
     }
 
-    /// The sets of which each has to give a majority.
+    /// Returns the voter sets. A quorum needs a majority of each.
     fn quorums(&self) -> impl Iterator<Item = &BTreeSet<NodeId>> {
         let outgoing = Some(&self.outgoing).filter(|set| !set.is_empty());
         std::iter::once(&self.voters).chain(outgoing)

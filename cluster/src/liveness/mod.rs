@@ -1,48 +1,62 @@
-//! Who is alive, and who may act.
+//! Failure detection and ownership leases between cluster members.
 //!
-//! Every node probes every other and acknowledges their probes. From the acknowledgements each forms an opinion of
-//! each: alive is who acknowledged within [`SILENCE_MS`] *and* applies what is committed. So a new leader knows the
-//! silence of the others already. Only the leader acts on its opinion, by [`Liveness::judgement`].
+//! Every node sends probes (heartbeats) to every other node, and acknowledges theirs. A member is alive if it
+//! has acknowledged a probe within [`SILENCE_MS`] *and* keeps applying committed entries. Every node tracks
+//! this for every member, so a new leader need not wait for another timeout. Only the leader acts on the
+//! result, through [`Liveness::judgement`].
 //!
-//! # Why a stale owner cannot send after it was judged
+//! # Why a former owner cannot send after a failover
 //!
-//! What needs no commit is sent only until [`Liveness::fresh_until`]. Let `q` be the time at which the leader sent
-//! the newest probes that a quorum acknowledged as its followers.
+//! A node sends messages that need no commit only while it holds a lease, that is, until
+//! [`Liveness::fresh_until`]. A member *supports* a leader when it acknowledges that leader's probe as its
+//! follower. Let `q` be the time at which the leader sent the newest probes that a quorum acknowledged in
+//! this manner.
 //!
-//! 1. The leader is fresh until `q + 200 ms` ([`LEASE_MS`]).
-//! 2. A member that sent a probe at `s`, which the leader acknowledged at `r >= s`, is fresh until the earlier of
-//!    `s + 200 ms` and the end of the leader's own freshness: the acknowledgement says what is left of it.
-//! 3. *The same leader* judges: it vouches for a member no longer once that might be down within 100 ms
-//!    ([`LEASE_DOUBT_MS`]), and takes it for down only when 220 ms have passed since it last vouched. As it
-//!    vouched at `r`, the member's freshness ended at `r + 200 ms`.
-//! 4. *Another leader* judges: its followers tell it how long ago they last supported any other leader. A quorum of
-//!    them supports the new leader and so shares a member with the quorum of 1. That one supported the old leader at
-//!    `q` or later and has left it since. So 220 ms after the latest of their times all freshness that
-//!    came from older leaders is over, and nobody is judged before. After the death of a leader the election has
-//!    lasted longer than that, and nothing is lost by it.
+//! 1. The leader's own lease lasts until `q + 200 ms` ([`LEASE_MS`]).
+//! 2. Suppose that a member sends a probe at `s`, and the leader acknowledges it at `r >= s`. The member's
+//!    lease ends at `s + 200 ms` or with the leader's own lease, whichever is earlier. The acknowledgement
+//!    carries the remaining time of the leader's lease.
+//! 3. *Failover by the same leader.* The leader stops renewing a member's lease 100 ms before the member
+//!    would time out ([`LEASE_DOUBT_MS`]). It declares the member down no earlier than 220 ms after the last
+//!    renewal. If that renewal was at `r`, the lease has expired by `r + 200 ms`.
+//! 4. *Failover by a new leader.* Each follower reports how long ago it last supported any other leader. The
+//!    quorum that supports the new leader shares a member with the quorum of step 1. That member supported
+//!    the old leader at `q` or later, and has stopped since. All leases from earlier leaders have therefore
+//!    expired 220 ms after the latest time that the new quorum reports, and the new leader starts no failover
+//!    before then. After a leader crash this adds no delay, because the election takes longer.
 //!
-//! So much for who is silent. Who *comes back* may not know yet that its groups were given away, so no leader vouches
-//! for a member, or holds itself for fresh, that has not applied every such change that may be in a log: those of
-//! earlier leaders (up to the index at which this one began to lead), and its own of that member (while one is under
-//! way not at all, then from the index of its verdict on).
+//! ## Members that come back
 //!
-//! Who is alive and has *lost its way to the LACs or to the core* says so, and loses its groups to those who can do more. It knows of its loss
-//! as soon as it has applied it, but its successor may have applied it sooner. So the leader vouches for such an owner
-//! no longer as soon as it hears of it (and, if it is the owner itself, holds itself for stale), and proposes only when
-//! the 220 ms of 3 have passed: what is said above of who is silent holds for this owner as well. Until it has applied
-//! the change it is not vouched for again. Whose *disk is full* steps aside in the same way ([`aside`]).
+//! A returning member may not have applied the entry that reassigned its groups. A leader therefore grants a
+//! lease, also to itself, only to a node that has applied every reassignment that can be in a log:
 //!
-//! A node whose threads stall or hang steps aside like that too ([`Health`]).
+//! * Reassignments by earlier leaders: the node must have applied the log up to the index at which this
+//!   leader took office.
+//! * This leader's reassignments of that node's groups: there is no lease while one is pending. Afterwards,
+//!   the node must have applied the log up to the index of the result.
 //!
-//! The times above are the defaults. All of them grow in proportion to the cluster's failure timeout, and [`Timers`] explains why the
-//! argument holds while that changes.
+//! ## Degraded members
 //!
-//! The 20 ms ([`LEASE_MARGIN_MS`]) are for clocks that differ in their rate; their readings are never compared, and
-//! none of this depends on when raft's own view reaches this module. A connection that was closed and then refused
-//! needs no wait: who refuses has no process that could send.
+//! A live member that has *lost its routes to the LACs or to the core* reports this, and its groups move to
+//! more capable members. The new owner may apply that move before the old owner does. The leader therefore
+//! stops renewing the old owner's lease as soon as it receives the report (or gives up its own lease, if it
+//! is that owner). It proposes the move only after the 220 ms of step 3, so the argument above holds for this
+//! owner too. The old owner gets no new lease until it has applied the move.
 //!
-//! There are no sockets or clocks here: `now` is the time since boot (CLOCK_BOOTTIME, which counts suspension), and
-//! what arrives was authenticated by its carrier.
+//! The same procedure applies to a member whose *disk is full* ([`aside`]), and to one whose threads stall or
+//! hang ([`Health`]).
+//!
+//! ## Assumptions
+//!
+//! The times above are the defaults. All of them grow in proportion to the cluster's failure timeout, and
+//! [`Timers`] explains why the argument holds while that timeout changes.
+//!
+//! The extra 20 ms ([`LEASE_MARGIN_MS`]) cover differences in clock rate. Clock readings of different nodes
+//! are never compared, and nothing depends on when Raft's state reaches this module. If a member's connection
+//! is closed and a new one is refused, no wait is needed: the member has no process that could send.
+//!
+//! This module has no sockets or clocks. `now` is the time since boot (CLOCK_BOOTTIME, which includes time in
+//! suspend), and the transport has authenticated all incoming messages.
 
 mod aside;
 mod exchange;
@@ -88,56 +102,57 @@ use crate::table::Ownership;
 use crate::timers::Timers;
 use crate::ways::{self, Ways};
 
-// The text above rests on these.
+// The safety argument in the module documentation depends on these relations.
 const _: () = assert!(LEASE_MS + LEASE_MARGIN_MS <= SILENCE_MS);
 const _: () = assert!(LEASE_DOUBT_MS < SILENCE_MS && SILENCE_MS < START_GRACE_MS && LONELY_MS > SILENCE_MS);
 
-/// What this node's replica knows. A term lower than one given before is ignored.
+/// The Raft state of this node's replica. A view with a lower term than an earlier one is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// The leader of the term; 0: none is known.
+    /// The leader of the term, or 0 if unknown.
     pub leader: NodeId,
     /// Raft's term.
     pub term: u64,
     /// The last log index that was applied.
     pub applied: u64,
-    /// The last index in the log, applied or not. Of a new leader it has to be that of its term's first entry, or later.
+    /// The last index in the log, applied or not. On a new leader, this must be at least the index of its
+    /// term's first entry.
     pub last: u64,
-    /// Of this process's accepted Take; 0: not yet.
+    /// The incarnation (process start count) in this process's accepted `Take`, or 0 before that.
     pub incarnation: u64,
 }
 
-/// What has to be done or was found out, in order.
+/// A datagram to send, or an event from the failure detector. Handle outputs in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// A datagram, a probe or an acknowledgement, is to be sent to a member.
+    /// Send a probe or an acknowledgement to a member.
     Send {
-        /// The member.
+        /// The destination member.
         to: NodeId,
-        /// At most [`PROBE_OCTETS_MAX`] octets.
+        /// The encoded datagram, at most [`PROBE_OCTETS_MAX`] bytes.
         octets: Vec<u8>,
     },
-    /// A member went down, in this node's opinion.
+    /// This node now considers the member down.
     Down(NodeId),
-    /// A member was heard for the first time, or came back.
+    /// The member answered for the first time, or is alive again.
     Back(NodeId),
-    /// For [`LONELY_MS`] there has been no leader or no quorum (`true`), or there are both again.
+    /// `true`: this node has had no leader or no quorum for [`LONELY_MS`]. `false`: it has both again.
     Lonely(bool),
 }
 
 /// Why a datagram was dropped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
-    /// Its sender is no member.
+    /// The sender is not a member.
     #[error("node {0} is not a member")]
     Stranger(NodeId),
-    /// It is too long.
+    /// The datagram is too long.
     #[error("a probe of {0} bytes exceeds the limit of {PROBE_OCTETS_MAX}")]
     TooLong(usize),
-    /// It cannot be decoded.
+    /// The datagram cannot be decoded.
     #[error("cannot decode a probe: {0}")]
     Malformed(#[from] prost::DecodeError),
-    /// It is neither a probe nor an acknowledgement, or lacks its sender's standing.
+    /// The datagram is neither a probe nor an acknowledgement, or lacks the sender's status.
     #[error("unknown probe type")]
     UnknownKind,
 }
@@ -149,13 +164,13 @@ pub struct Liveness {
     boot: u64,
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
-    /// Removed members, and when the last lease that we gave them is over.
+    /// Removed members, each with the expiry of the last lease that this node granted to it.
     removed: BTreeMap<NodeId, Duration>,
     view: View,
-    /// As leader: the last index in the log when this node began to lead. Below it are the ownership changes that
-    /// earlier leaders proposed.
+    /// On the leader: the last log index when it took office. All ownership changes that earlier leaders
+    /// proposed are at or below this index.
     inherited: u64,
-    /// As leader: proposals to give this node's own groups away of which no verdict has come.
+    /// On the leader: the number of pending proposals to reassign its own groups.
     replacing_self: u32,
     support: Support,
     takeover: Takeover,
@@ -168,18 +183,20 @@ pub struct Liveness {
     isolation: Isolation,
     timers: Timers,
     tuning: Tuning,
-    /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout only measures the round trip.
+    /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout
+    /// only measures the round trip.
     rounds: VecDeque<(u64, Duration)>,
     next_sequence: u64,
     next_round: Duration,
-    /// When there last were leader and quorum.
+    /// When this node last had both a leader and a quorum.
     connected: Duration,
     lonely: bool,
     outputs: VecDeque<Output>,
 }
 
 impl Liveness {
-    /// A detector that probes at once. `boot` is a number that no earlier process of this node used.
+    /// Creates a detector whose first probes are due immediately. `boot` must differ from the value of every
+    /// earlier process of this node.
     pub fn new(me: NodeId, boot: u64, members: Members, now: Duration) -> Self {
         let mut liveness = Self {
             me,
@@ -211,7 +228,7 @@ impl Liveness {
         liveness
     }
 
-    /// The group's members changed. New ones get [`START_GRACE_MS`] to be heard.
+    /// Updates the membership. New members get [`START_GRACE_MS`] to answer.
     pub fn set_members(&mut self, now: Duration, members: Members) {
         self.wake(now);
         let mut all = members.all();
@@ -229,8 +246,8 @@ impl Liveness {
         self.members = members;
     }
 
-    /// The replica's view changed. To be called at each change of leader or term at once, and of the rest before
-    /// the next round.
+    /// Updates the Raft state. Call this immediately when the leader or term changes, and before the next
+    /// probe round when another field changes.
     pub fn set_view(&mut self, now: Duration, view: View) {
         self.wake(now);
         if view.term < self.view.term {
@@ -251,7 +268,7 @@ impl Liveness {
         self.isolation.advance(view.applied);
     }
 
-    /// What this node knows of its ways: the others hear of it with what they are told anyway.
+    /// Sets this node's reachability, which it reports in its probes and acknowledgements.
     pub fn set_ways(&mut self, ways: Ways) {
         self.ways = ways;
         if is_planted(Bug::LostWayUnsaid) {
@@ -266,10 +283,10 @@ impl Liveness {
         }
     }
 
-    /// A datagram of a member came.
+    /// Handles a probe or an acknowledgement from a member.
     ///
     /// # Errors
-    /// It is dropped; nothing changes.
+    /// The datagram is invalid, and is dropped without effect.
     pub fn handle_message(&mut self, now: Duration, from: NodeId, octets: &[u8]) -> Result<(), ProbeError> {
         self.wake(now);
         if octets.len() > PROBE_OCTETS_MAX {
@@ -285,7 +302,8 @@ impl Liveness {
         }
     }
 
-    /// A member's connection was closed, and a new one refused (ECONNREFUSED): its process is gone.
+    /// Marks a member as down because its process has exited: its connection was closed, and a new one was
+    /// refused (ECONNREFUSED).
     pub fn handle_closed(&mut self, now: Duration, node: NodeId) {
         self.wake(now);
         let floor = self.next_sequence;
@@ -294,7 +312,8 @@ impl Liveness {
         }
     }
 
-    /// Probes, and judges those whose time is over. Does nothing before [`Self::poll_timeout`].
+    /// Sends the next probes and marks members that have timed out as down. Does nothing before
+    /// [`Self::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Duration) {
         self.wake(now);
         if now < self.next_round {
@@ -311,18 +330,20 @@ impl Liveness {
         self.check_connected(now);
     }
 
-    /// When [`Self::handle_timeout`] has something to do. A later call extends all deadlines by its lateness.
+    /// Returns when to call [`Self::handle_timeout`] next. A late call extends all members' deadlines by the
+    /// delay.
     pub fn poll_timeout(&self) -> Duration {
         self.next_round
     }
 
-    /// The next output; to be drained after each input.
+    /// Returns the next output. Drain the outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Until when this node may send what needs no commit: `None` for ever, in a cluster of one;
-    /// otherwise a time of `now`'s clock, which lies in the past if it may not.
+    /// Returns when this node's lease expires, on the clock of `now`. Until then, the node may send messages
+    /// that need no commit. The time is in the past if the node has no lease. `None` means no expiry, in a
+    /// cluster of one.
     pub fn fresh_until(&self) -> Option<Duration> {
         if self.members.is_alone(self.me) {
             return None;
@@ -336,7 +357,7 @@ impl Liveness {
         }
     }
 
-    /// Whether a member is alive in this node's opinion; this node always is.
+    /// Returns whether this node considers the member alive. Always true for this node itself.
     pub fn is_alive(&self, node: NodeId) -> bool {
         node == self.me
             || self
@@ -345,7 +366,7 @@ impl Liveness {
                 .is_some_and(|peer| peer.state == State::Alive)
     }
 
-    /// The members that are alive in this node's opinion with their incarnations (0: none known yet), in order.
+    /// Returns the members that this node considers alive, with their incarnations (0 if unknown).
     pub fn alive(&self) -> BTreeMap<NodeId, u64> {
         let peers = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let mut alive: BTreeMap<NodeId, u64> = peers.map(|(node, peer)| (*node, peer.incarnation)).collect();
@@ -353,7 +374,7 @@ impl Liveness {
         alive
     }
 
-    /// What the living members, this node among them, say of their ways.
+    /// Returns the reachability reported by each live member, including this node.
     pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let others = alive.map(|(node, peer)| (*node, peer.ways));
@@ -362,7 +383,7 @@ impl Liveness {
         all
     }
 
-    /// The last log entry that each member which was ever heard has applied, as it last said, and this node's.
+    /// Returns the last reported applied index of each member that has ever answered, including this node.
     pub fn applied(&self) -> BTreeMap<NodeId, u64> {
         let heard = self.peers.iter().filter(|(_, peer)| peer.state != State::Unheard);
         let mut applied: BTreeMap<NodeId, u64> = heard.map(|(node, peer)| (*node, peer.applied())).collect();
@@ -370,8 +391,8 @@ impl Liveness {
         applied
     }
 
-    /// What a leader may act on. `None` if this node does not lead, cannot be sure that it still does, or if
-    /// leases of an earlier leader may still run.
+    /// Returns the member states on which the leader may base a failover. Returns `None` if this node is not
+    /// the leader, is not sure that it still is, or if leases from an earlier leader may still be valid.
     pub fn judgement(&self, now: Duration) -> Option<Judgement> {
         let fresh = self.members.is_alone(self.me) || now < self.own_lease();
         let past = |node| match node == self.me {
@@ -396,12 +417,14 @@ impl Liveness {
         })
     }
 
-    /// What this node as leader has to propose now (`Assign`); it then counts as under way. To be asked at each
-    /// `Down`, at each change of leader, and every [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS).
-    /// The command has to be proposed in the view's term or not at all, by this node's own log: forwarded to
-    /// another leader it would escape the rules above.
+    /// Returns the `Assign` commands that this leader must propose now, and marks them as pending. Call this
+    /// on each `Down`, on each change of leader, and every
+    /// [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS).
     ///
-    /// `groups`: the table's. `witnesses` own nothing.
+    /// Each command must be appended to this node's own log in the view's term, or dropped. Forwarding it to
+    /// another leader would bypass that leader's lease rules.
+    ///
+    /// `groups` is the ownership stored in the table. `witnesses` never get groups.
     pub fn reassign(
         &mut self,
         now: Duration,
@@ -426,9 +449,9 @@ impl Liveness {
         due
     }
 
-    /// A verdict on a [`Reassign`] came, whatever it says, also that the proposal was lost. `applied`: our last applied
-    /// index then. The next may be proposed, not sooner than
-    /// [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after the last.
+    /// Records that a [`Reassign`] was accepted, refused or lost. `applied` is this node's applied index at
+    /// that time. The next attempt is allowed [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after
+    /// the previous one.
     pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
         self.takeover.handle_verdict(from);
         self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));

@@ -1,4 +1,4 @@
-//! What is known of one other member.
+//! The failure detector's state machine for one other member.
 //!
 //! ```text
 //!            | Answered | Overdue | Closed
@@ -7,7 +7,8 @@
 //!   Alive    | Alive    | Down    | Down
 //!   Down     | Alive    | Down    | Down
 //! ```
-//! A member that was never heard keeps its grace though its port is closed: it may be about to start.
+//! A member that has never answered keeps its grace period even if its port is closed, because it may be
+//! about to start.
 
 use std::time::Duration;
 
@@ -18,25 +19,26 @@ use crate::limits::START_GRACE_MS;
 use crate::timers::Timers;
 use crate::ways::Ways;
 
-/// Our opinion of a member.
+/// A member's state, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Not heard since we know of it; no opinion yet.
+    /// The member has not answered yet, and its grace period is running.
     Unheard,
-    /// Answers, and applies what is committed.
+    /// The member answers probes and applies committed entries.
     Alive,
-    /// Does not.
+    /// The member has stopped answering probes or applying entries.
     Down,
 }
 
-/// What changes an opinion.
+/// An input to a member's state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// It acknowledged a probe, and has applied what we had applied when it was first heard again.
+    /// The member acknowledged a probe, and has reached the index that this node had applied when contact
+    /// resumed.
     Answered,
-    /// Its deadline has passed.
+    /// The member has timed out.
     Overdue,
-    /// Its connection was closed and a new one refused.
+    /// The member's connection was closed, and a new one was refused.
     Closed,
 }
 
@@ -51,7 +53,7 @@ impl State {
     }
 }
 
-/// The newest message of a kind that came from a process.
+/// Detects duplicate and outdated messages by the sender's boot ID and sequence number.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Newest {
     boot: u64,
@@ -59,7 +61,8 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Whether this one is newer, and so the newest from now on. Another process begins anew.
+    /// Records a message and returns whether it is newer than all earlier ones. A different `boot` resets the
+    /// sequence.
     pub(super) fn is_news(&mut self, boot: u64, sequence: u64) -> bool {
         let is_news = boot != self.boot || sequence > self.sequence;
         if is_news {
@@ -69,43 +72,44 @@ impl Newest {
     }
 }
 
-/// A member and what it told us.
+/// The state and the latest reports of another member.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) state: State,
-    /// When we came to know of it.
+    /// When this node started to track the member.
     known: Duration,
-    /// When it last acknowledged a probe.
+    /// When the member last acknowledged a probe.
     heard: Duration,
-    /// When it was last seen to apply something, or to lack nothing.
+    /// When the member was last seen to apply an entry or to be up to date.
     progressed: Duration,
     applied: u64,
-    /// The last of its probes, and of its answers to ours.
+    /// Duplicate detection for the member's probes. `acks` does the same for its acknowledgements.
     pub(super) probes: Newest,
     pub(super) acks: Newest,
     pub(super) incarnation: u64,
-    /// What it says of its ways.
+    /// The member's reported reachability.
     pub(super) ways: Ways,
-    /// It says that its disk is full.
+    /// The member reports a full disk.
     pub(super) full: bool,
-    /// What it last reported, and when.
+    /// The member's reported health.
     pub(super) health: Health,
     pub(super) wanted_timeout: Duration,
     pub(super) observed: Duration,
     pub(super) round_trip: RoundTrip,
-    /// The index it has to reach before it is alive again; `None` while nothing is heard.
+    /// The index that the member must apply to be considered alive again. `None` while it does not answer.
     catch_up: Option<u64>,
-    /// Acknowledgements of earlier probes say nothing of it.
+    /// Acknowledgements of probes with a lower sequence number do not prove that the member is alive.
     floor: u64,
-    /// Proposals to give its groups away of which no verdict has come.
+    /// The number of pending proposals to reassign the member's groups.
     pub(super) replacing: u32,
-    /// What it has to have applied before we, as leader, vouch for it.
+    /// The index that the member must apply before this leader grants it a lease.
     must_apply: u64,
-    /// When we, as leader, last vouched for it.
+    /// When this node, as leader, last granted the member a lease.
     granted: Option<Duration>,
-    /// The sending time of the newest probe that it acknowledged to us as leader of this term.
+    /// The send time of the newest probe that the member acknowledged as this node's follower in this term.
     pub(super) supported: Option<Duration>,
-    /// When it last can have supported another leader than us in this term.
+    /// The latest time at which the member can have supported a leader other than this node in its current
+    /// term.
     pub(super) other_support: Option<Duration>,
 }
 
@@ -136,14 +140,14 @@ impl Peer {
         }
     }
 
-    /// The last log entry that it has applied, as it last said.
+    /// Returns the applied index that the member last reported.
     pub(super) fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// Any message of it came.
+    /// Records the status from a probe or an acknowledgement of the member.
     pub(super) fn observe(&mut self, now: Duration, standing: &Standing, our_applied: u64) {
-        // Changed, not grown: a process that starts anew begins lower.
+        // Any change is progress, because a restarted process begins at a lower index.
         if standing.applied != self.applied || standing.applied >= our_applied {
             self.progressed = now;
         }
@@ -156,7 +160,7 @@ impl Peer {
         self.observed = now;
     }
 
-    /// It acknowledged a probe of ours. Tells whether it came back.
+    /// Records that the member acknowledged a probe. Returns whether the member has just become alive.
     pub(super) fn answer(&mut self, now: Duration, sequence: u64, our_applied: u64) -> bool {
         if sequence < self.floor {
             return false;
@@ -169,7 +173,7 @@ impl Peer {
         self.turn(Event::Answered)
     }
 
-    /// Time has passed. Tells whether it went down.
+    /// Checks the member's deadline. Returns whether the member has just gone down.
     pub(super) fn check(&mut self, now: Duration, timers: Timers) -> bool {
         if self.state == State::Down && now >= self.heard + timers.timeout() {
             self.catch_up = None;
@@ -177,21 +181,23 @@ impl Peer {
         now >= self.deadline(timers) && self.turn(Event::Overdue)
     }
 
-    /// Its process is gone; probes from `floor` on are those of after. Tells whether it went down.
+    /// Records that the member's process has exited. `floor` is the sequence number of the next probe.
+    /// Returns whether the member has just gone down.
     pub(super) fn close(&mut self, floor: u64) -> bool {
         self.floor = floor;
         self.turn(Event::Closed)
     }
 
-    /// We were late by so much, and may have missed what it said.
+    /// Extends the deadlines after a local stall, during which this node may have missed the member's
+    /// messages.
     pub(super) fn extend(&mut self, lateness: Duration) {
         self.known += lateness;
         self.heard += lateness;
         self.progressed += lateness;
     }
 
-    /// Vouches for it unless it may be down soon, or may not know that its groups were given away. `applied`: as
-    /// the probe said that asks for it.
+    /// Grants a lease, unless the member is about to time out or may not have applied a reassignment of its
+    /// groups. `applied` is the index in the member's probe.
     pub(super) fn grant(&mut self, now: Duration, applied: u64, timers: Timers) -> bool {
         let knows = self.replacing == 0 && applied >= self.must_apply;
         let may = self.state == State::Alive && knows && now + timers.doubt() < self.patience(timers);
@@ -201,31 +207,33 @@ impl Peer {
         may
     }
 
-    /// When we last vouched for it, or came to know of it.
+    /// Returns when this node last granted the member a lease, or else when it started to track the member.
     pub(super) fn vouched(&self) -> Duration {
         self.granted.unwrap_or_default().max(self.known)
     }
 
-    /// When the lease of what we vouched for has ended, whatever its clock does.
+    /// Returns when the last granted lease has certainly expired, allowing for clock drift.
     pub(super) fn lease_over(&self, timers: Timers) -> Duration {
         self.granted
             .map_or(Duration::ZERO, |granted| granted + timers.lease_wait())
     }
 
-    /// It acknowledged a probe sent at `sent` to us as leader, and no other leader since `others`.
+    /// Records that the member, as this node's follower, acknowledged the probe sent at `sent`, and has
+    /// supported no other leader since `others`.
     pub(super) fn support(&mut self, sent: Duration, others: Duration) {
         self.supported = self.supported.max(Some(sent));
-        // Each acknowledgement bounds the same moment from above; the quickest knows it best.
+        // Each acknowledgement gives an upper bound for the same moment, so the lowest is the most accurate.
         self.other_support = Some(self.other_support.map_or(others, |known| known.min(others)));
     }
 
-    /// The proposal to give its groups away is judged, or lost; what came of it is at or below this index.
+    /// Records that a proposal to reassign the member's groups was decided or lost. Its log entry, if any, is
+    /// at or below `index`.
     pub(super) fn settle(&mut self, index: u64) {
         self.replacing = self.replacing.saturating_sub(1);
         self.must_apply = self.must_apply.max(index);
     }
 
-    /// Forgets what holds in one term under one leader only. The log ends at `last`.
+    /// Resets the state that is valid only for one term and leader. `last` is the last log index.
     pub(super) fn change_view(&mut self, last: u64) {
         self.replacing = 0;
         self.must_apply = last;
@@ -233,7 +241,7 @@ impl Peer {
         self.other_support = None;
     }
 
-    /// Tells whether the opinion changed.
+    /// Applies an event. Returns whether the state changed.
     fn turn(&mut self, event: Event) -> bool {
         let before = self.state;
         self.state = before.next(event);
@@ -251,7 +259,7 @@ impl Peer {
         }
     }
 
-    /// How long it may keep us waiting.
+    /// Returns when the member times out, ignoring any lease that it holds.
     fn patience(&self, timers: Timers) -> Duration {
         match self.state {
             State::Unheard => self.known + ms(START_GRACE_MS),
@@ -299,7 +307,7 @@ mod tests {
         }
     }
 
-    /// Alive since `T0`, like us at index 10.
+    /// Returns a member that has been alive since `T0` and, like this node, is at index 10.
     fn alive() -> Peer {
         let mut peer = Peer::new(T0);
         peer.observe(T0, &standing(10), 10);

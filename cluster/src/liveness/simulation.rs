@@ -1,5 +1,5 @@
-//! Detectors in a world of virtual time: loss, delay, stalls, partitions in one direction, clocks of different
-//! rates, and elections at any moment. The safety of leases is checked after every step.
+//! Randomized simulation of failure detectors in virtual time, with loss, delay, stalls, one-way partitions,
+//! clock drift and elections at any moment. Lease safety is checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::table::Ownership;
 use crate::timers::Timers;
 use crate::ways::{Way, Ways};
 
-/// Splitmix64: a seed is a run.
+/// A SplitMix64 generator. The seed determines the whole run.
 struct Random(u64);
 
 impl Random {
@@ -31,10 +31,10 @@ impl Random {
 struct Node {
     liveness: Liveness,
     view: View,
-    /// Its clock's reading at the world's zero, and its rate in thousandths.
+    /// The clock's reading at simulation time zero. `rate` is its speed in thousandths.
     offset: Duration,
     rate: u64,
-    /// The process does nothing before then; `MAX`: it is dead.
+    /// The process is stalled until this time. `MAX` means that it is dead.
     asleep_until: Duration,
 }
 
@@ -48,18 +48,18 @@ struct World {
     now: Duration,
     random: Random,
     nodes: BTreeMap<u64, Node>,
-    /// By time of arrival and order of sending: from, to, octets.
+    /// Messages in flight as (from, to, bytes), keyed by arrival time and send order.
     network: BTreeMap<(Duration, u64), (u64, u64, Vec<u8>)>,
     sent: u64,
     loss_percent: u64,
     delay_max_ms: u64,
-    /// Directions in which nothing passes.
+    /// The partitioned links, as (from, to).
     cut: BTreeSet<(u64, u64)>,
-    /// When, who, of whom.
+    /// The `Down` events, as (time, observer, failed node).
     downs: Vec<(Duration, u64, u64)>,
     applied: u64,
     judged: u64,
-    /// How often a leader gave away what a node without a way to the LACs owned. Only in worlds in which ways are lost.
+    /// How often a leader reassigned the groups of a degraded node. Only counted with `ways_are_lost`.
     given_away: u64,
     ways_are_lost: bool,
     /// The committed timers. A node learns them when it applies an entry or follows a new leader.
@@ -114,7 +114,8 @@ impl World {
         }
     }
 
-    /// The timers first or the messages first: a process that wakes finds both.
+    /// Runs one step. Timers and messages are handled in random order, because a process that wakes up finds
+    /// both pending.
     fn step(&mut self) {
         self.now += STEP;
         let timers_first = self.random.below(2) == 0;
@@ -131,8 +132,8 @@ impl World {
         }
     }
 
-    /// Each node owns a group, always: whoever leads gives away what belongs to those without a way, again and again. None of
-    /// these is fresh then, the leader itself included.
+    /// Lets each leader reassign the groups of degraded nodes, and asserts that no such node, even the leader
+    /// itself, still holds a lease. Every node always owns one group, so the reassignments repeat.
     fn give_away(&mut self) {
         let owned = |id: &u64| Ownership {
             owner: NodeId::new(*id),
@@ -184,7 +185,7 @@ impl World {
                 continue;
             }
             if node.asleep_until > self.now {
-                // It waits in the socket.
+                // The message waits in the stalled node's socket buffer.
                 self.sent += 1;
                 self.network
                     .insert((node.asleep_until, self.sent), (from, to, octets));
@@ -218,8 +219,9 @@ impl World {
             .insert((self.now + delay, self.sent), (from, to, octets));
     }
 
-    /// Whom a leader may replace is not fresh by that leader's term or an older one. (What a newer leader
-    /// grants, it grants behind whatever the old one committed.)
+    /// Asserts that a node that a leader declares down holds no lease from that leader's term or an older
+    /// one. A lease from a newer leader is safe, because it is granted after everything that the old leader
+    /// committed.
     fn check_leases(&mut self) {
         for (judge, node) in &self.nodes {
             let Some(judgement) = node.liveness.judgement(node.clock(self.now)) else {
@@ -240,7 +242,7 @@ impl World {
         }
     }
 
-    /// Entries are committed; all but the cut off apply them.
+    /// Commits an entry, which all running nodes apply except those in `except`.
     fn commit(&mut self, except: &[u64]) {
         self.applied += 1;
         let applied = self.applied;
@@ -255,7 +257,7 @@ impl World {
     }
 }
 
-/// Clocks begin anywhere and differ by up to 2 % in their rates.
+/// Creates a node whose clock has a random offset and drifts by up to 2 %.
 fn node(id: u64, size: u64, random: &mut Random) -> Node {
     let offset = Duration::from_millis(random.below(1_000_000));
     Node {
@@ -377,7 +379,7 @@ fn who_hears_nothing_is_down_and_not_fresh() {
     }
 }
 
-/// Whatever happens, nobody is replaced while it is fresh. Elections ignore raft's own timers, which is harder.
+/// Elections here ignore Raft's own timers, which makes the test stricter than reality.
 #[test]
 fn nobody_is_replaced_while_it_is_fresh() {
     let mut judged = 0;
@@ -396,8 +398,8 @@ fn nobody_is_replaced_while_it_is_fresh() {
     assert!(judged > 500, "too few nodes were declared dead: {judged}");
 }
 
-/// Changes the timers whenever a leader proposes it, between partitions and elections. With `is_careless`, the timeout is shortened as soon
-/// as the lease is. Returns how often the timeout was shortened.
+/// Changes the timers whenever a leader proposes it, between partitions and elections. With `is_careless`,
+/// the timeout is shortened as soon as the lease is. Returns how often the timeout was shortened.
 fn change_timers(seed: u64, is_careless: bool) -> u32 {
     let mut world = World::new(seed, 3);
     world.delay_max_ms = 1 + seed % 30;
@@ -456,7 +458,6 @@ fn shortening_the_timeout_together_with_the_lease_makes_two_owners() {
     }
 }
 
-/// The same of those who live and have lost a way.
 #[test]
 fn nobody_without_a_way_loses_its_groups_while_it_is_fresh() {
     let mut given_away = 0;
@@ -502,7 +503,7 @@ fn disturb(world: &mut World, size: u64, term: &mut u64) {
     }
 }
 
-/// A bare majority learns of the new leader, one after another; the rest keep the old one.
+/// Announces a new leader to a bare majority, one node at a time. The other nodes keep the old leader.
 fn elect(world: &mut World, size: u64, leader: u64, term: &mut u64) {
     *term += 1;
     world.show(leader, leader, *term);

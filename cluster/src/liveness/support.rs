@@ -1,20 +1,21 @@
-//! Whom this node supports as leader, and what its leader grants it.
+//! A follower's lease, and the times at which it last supported (acknowledged probes of) a leader.
 
 use std::time::Duration;
 
-/// As a follower. All times are this node's own.
+/// The lease state of this node as a follower. All times are on the local clock.
 #[derive(Debug)]
 pub(super) struct Support {
-    /// When it last acknowledged a probe of its view's leader as that leader's follower.
+    /// When this node last acknowledged a probe from its current leader.
     of_leader: Option<Duration>,
-    /// When it last can have supported any leader but its view's.
+    /// The latest time at which this node can have supported any other leader.
     pub(super) of_others: Duration,
-    /// Until when its view's leader vouches for it; zero: it does not.
+    /// When the lease from the current leader expires, or zero if there is none.
     pub(super) lease_until: Duration,
 }
 
 impl Support {
-    /// What an earlier process of this node supported is unknown: it may have been a moment ago.
+    /// Creates the initial state. It assumes that an earlier process of this node supported another leader
+    /// until `now`.
     pub(super) fn new(now: Duration) -> Self {
         Self {
             of_leader: None,
@@ -23,12 +24,13 @@ impl Support {
         }
     }
 
-    /// Acknowledges a probe of the leader.
+    /// Records that this node acknowledged a probe from the leader.
     pub(super) fn give(&mut self, now: Duration) {
         self.of_leader = Some(now);
     }
 
-    /// Another leader, another term, or none. A node that led supported itself until now.
+    /// Records a change of leader or term, which ends the lease. If this node was the leader (`led`), it has
+    /// supported itself until `now`.
     pub(super) fn change_view(&mut self, now: Duration, led: bool) {
         let own = Some(now).filter(|_| led);
         let given = self.of_leader.take().max(own);

@@ -1,11 +1,12 @@
-//! Whose groups need a new owner, and when to propose it (again).
+//! Failover decisions: which nodes lose their tunnel groups, and when the leader proposes or retries the
+//! reassignment.
 //!
-//! The leader asks at each judgement. An owner that is down loses all its groups to those alive, in one command;
-//! `apply` spreads them. Nothing is given back when it returns. At most one command for a node is under way.
+//! An owner that is down loses all its groups in one command, and `apply` distributes them over the live
+//! members. The groups do not move back when the owner returns. At most one command per node is pending.
 //!
-//! An owner that lives and can do only a part of its work (see [`Service`]) loses its groups alike, once nobody vouches for it any more, if
-//! somebody else can surely do more. Where nobody can, all stay with whom they are. A stalling owner loses its groups to a healthy node that can do
-//! as much.
+//! A live but degraded owner (see [`Service`]) also loses its groups once its lease has expired, but only if
+//! another member is certainly more capable. Otherwise no groups move. A stalling owner loses its groups to a
+//! healthy node that is equally capable.
 
 #[cfg(test)]
 mod tests;
@@ -21,16 +22,17 @@ use crate::table::Ownership;
 use crate::timers::Timers;
 use crate::ways::Extent;
 
-/// What a leader may act on: see [`super::Liveness::judgement`].
+/// The member states on which the leader may base a failover; see [`super::Liveness::judgement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// Who is alive, with the incarnation heard of it (0: not registered yet).
+    /// The live members with their reported incarnations (0 if not registered yet).
     pub alive: BTreeMap<NodeId, u64>,
-    /// How much of their work these can do; all of it, if nothing is said.
+    /// The service levels of the live members. A member that is not listed is fully capable.
     pub services: BTreeMap<NodeId, Service>,
-    /// Who is down, with the incarnation last heard (0: never).
+    /// The members that are down, with their last reported incarnations (0 if none).
     pub down: BTreeMap<NodeId, u64>,
-    /// Of whom nothing can be said yet. Who is in none of the three is no member, and cannot act any more.
+    /// The nodes whose state is not known yet. A node that is neither here nor in `alive` or `down` is not a
+    /// member, and can no longer act as an owner.
     pub undecided: BTreeSet<NodeId>,
 }
 
@@ -48,7 +50,7 @@ impl Judgement {
     }
 }
 
-/// What a leader takes into account besides its [`Judgement`].
+/// The inputs of a failover decision besides the [`Judgement`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Circumstances<'a> {
     /// The members that own no groups.
@@ -58,28 +60,31 @@ pub(super) struct Circumstances<'a> {
     pub(super) timers: Timers,
 }
 
-/// The command that is due (`Assign` in commands.proto).
+/// A reassignment of groups that the leader must propose (`Assign` in commands.proto).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassign {
-    /// The owner that loses its groups; 0: the groups that nobody owns.
+    /// The owner that loses its groups, or 0 for the unowned groups.
     pub from: NodeId,
-    /// Its incarnation as it was judged. `apply` refuses if the table knows a newer one.
+    /// The owner's incarnation at the time of the decision. `apply` refuses the command if the table has a
+    /// newer one.
     pub incarnation: u64,
-    /// Who may get them, in order; not empty.
+    /// The candidates for the groups, sorted by ID. Never empty.
     pub alive: Vec<NodeId>,
-    /// The owner lives and steps aside.
+    /// The owner is alive, but degraded or sick.
     pub steps_aside: bool,
 }
 
-/// The proposals of a leader in its term that are under way.
+/// The leader's pending failovers in its current term.
 #[derive(Debug, Default)]
 pub(super) struct Takeover {
-    /// When this leader first had a judgement.
+    /// When this leader was first allowed to decide on failovers.
     since: Option<Duration>,
     attempts: BTreeMap<NodeId, Attempt>,
-    /// The newest incarnation in the table of each owner that was not alive, and since when it is known.
+    /// For each failed owner: its newest incarnation in the table, and when this leader first saw that
+    /// incarnation.
     registered: BTreeMap<NodeId, (u64, Duration)>,
-    /// The owners that step aside, each with the time since when nobody vouches for it.
+    /// The degraded owners that are about to lose their groups, each with the time at which its lease renewal
+    /// stopped.
     leaving: BTreeMap<NodeId, Duration>,
 }
 
@@ -101,7 +106,7 @@ impl Attempt {
 }
 
 impl Takeover {
-    /// What is to be proposed now; it then counts as under way.
+    /// Returns the reassignments to propose now, and marks them as pending.
     pub(super) fn due(
         &mut self,
         now: Duration,
@@ -122,7 +127,7 @@ impl Takeover {
         }
         let mut due = Vec::new();
         for (from, in_table) in orphaned {
-            // A cluster that starts waits for all: the first one up would get every group.
+            // At cluster start-up, wait for all members. Otherwise the first one would get every group.
             if from == NodeId::NONE && starting && !complete {
                 continue;
             }
@@ -154,12 +159,13 @@ impl Takeover {
         due
     }
 
-    /// Whether an owner steps aside and is about to lose its groups: the leader does not vouch for it.
+    /// Returns whether a degraded owner is about to lose its groups. The leader grants it no lease.
     pub(super) fn is_leaving(&self, node: NodeId) -> bool {
         self.leaving.contains_key(&node)
     }
 
-    /// The owners that step aside and whom nobody vouches for any more, each with its newest incarnation in the table.
+    /// Stops lease renewal for degraded owners that have a better replacement. Returns those whose lease has
+    /// expired, each with its newest incarnation in the table.
     fn left(
         &mut self,
         now: Duration,
@@ -185,15 +191,15 @@ impl Takeover {
         owners.into_iter().filter(|(owner, _)| over(owner)).collect()
     }
 
-    /// The attempt is over.
+    /// Records that the pending reassignment of `from`'s groups has a result.
     pub(super) fn handle_verdict(&mut self, from: NodeId) {
         if let Some(attempt) = self.attempts.get_mut(&from) {
             attempt.answered = true;
         }
     }
 
-    /// Which process of the owner is to lose its groups. `None`: a new one has registered itself since it was last
-    /// heard; it gets [`REBORN_GRACE_MS`] to be heard.
+    /// Returns the incarnation of the owner that is to lose its groups. Returns `None` if a new process has
+    /// registered since the owner last answered: that process gets [`REBORN_GRACE_MS`] to answer.
     fn judged_incarnation(
         &mut self,
         now: Duration,
@@ -213,8 +219,8 @@ impl Takeover {
     }
 }
 
-/// Who may get groups, and whether that is all who ever will: nobody undecided, nobody yet to register. They are those who can
-/// surely do most.
+/// Returns the nodes that may get groups: those with the highest guaranteed service level. Also returns
+/// whether the list is final, meaning that no member is undecided or has yet to register.
 fn heirs(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
     let heirs = judgement
         .alive
@@ -226,18 +232,19 @@ fn heirs(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, b
     (most_able(heirs, &judgement.services), complete)
 }
 
-/// The owners whose groups need a new one, 0 among them, each with its newest incarnation in the table.
+/// Returns the failed owners, each with its newest incarnation in the table. Node 0 represents the unowned
+/// groups.
 fn owners_not_alive(judgement: &Judgement, groups: &[Ownership]) -> BTreeMap<NodeId, u64> {
     let kept = |owner| judgement.alive.contains_key(owner) || judgement.undecided.contains(owner);
     let mut owners = incarnations(groups.iter().filter(|group| !kept(&group.owner)));
-    // Nobody is no process.
+    // Unowned groups have no process, and so no incarnation.
     owners
         .entry(NodeId::NONE)
         .and_modify(|incarnation| *incarnation = 0);
     owners
 }
 
-/// The owners of these groups with their newest incarnations in the table.
+/// Returns the owners of these groups with their newest incarnations in the table.
 fn incarnations<'a>(groups: impl Iterator<Item = &'a Ownership>) -> BTreeMap<NodeId, u64> {
     let mut owners = BTreeMap::new();
     for group in groups {

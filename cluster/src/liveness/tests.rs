@@ -1,4 +1,4 @@
-//! One detector at a time: what it sends, when it is fresh, whom it judges.
+//! Tests of a single failure detector: its probes, its lease, and which members it declares down.
 
 mod aside;
 mod isolation;
@@ -49,7 +49,7 @@ fn standing(leader: u64) -> Standing {
     }
 }
 
-/// Node 1 of three, which began at `T0` under a leader.
+/// Returns the detector of node 1 in a cluster of three, started at `T0` with the given leader.
 fn one_of_three(leader: u64) -> Liveness {
     let mut liveness = Liveness::new(
         NodeId::new(1),
@@ -65,7 +65,7 @@ fn one_of_three(leader: u64) -> Liveness {
     liveness
 }
 
-/// Nodes 1 to 3 own these; node 1 is the one that judges.
+/// Returns one group for each of nodes 1 to 3. Node 1 is the node under test.
 fn groups() -> [Ownership; 3] {
     [(1, 1), (2, 5), (3, 5)].map(|(owner, incarnation)| Ownership {
         owner: NodeId::new(owner),
@@ -103,7 +103,7 @@ fn ack(sequence: u64, leader: u64, lease_ms: u32) -> Body {
     })
 }
 
-/// Rounds of 20 ms from `from` up to `to`; these nodes acknowledge each at once.
+/// Runs a probe round every 20 ms from `from` to `to`. The `answering` nodes acknowledge immediately.
 fn rounds(liveness: &mut Liveness, from: u64, to: u64, answering: &[u64], leader: u64) -> Vec<Output> {
     let mut outputs = Vec::new();
     for time in (from..to).step_by(20) {
@@ -272,7 +272,7 @@ fn a_group_of_one_is_always_fresh_and_never_lonely() {
 fn a_new_leader_waits_for_the_leases_of_the_old() {
     let mut liveness = one_of_three(2);
     rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
-    // It acknowledges the old leader until a moment before it leads.
+    // Node 1 acknowledges the old leader's probes until just before it becomes the leader.
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: 1,
@@ -471,7 +471,8 @@ fn what_is_no_probe_is_an_error() {
 }
 
 proptest! {
-    /// Any octets, any numbers in a well-formed message, at any time: no panic, and never fresh for longer than 200 ms.
+    /// Sends random bytes, and well-formed messages with random fields, at random times. The lease must never
+    /// exceed 200 ms.
     #[test]
     fn nothing_received_panics_or_makes_fresh_for_long(
         octets in proptest::collection::vec(any::<u8>(), 0..300),

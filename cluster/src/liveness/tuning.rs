@@ -1,7 +1,7 @@
-//! Fits the cluster's [`Timers`] to its deployment.
+//! Adapts the cluster's failure timeout and lease ([`Timers`]) to round-trip times and configuration.
 //!
-//! Each member works out the failure timeout that it needs, and reports it in its probes. The leader moves the timers towards the longest of
-//! these: up at once, and down only after a while.
+//! Each member computes the failure timeout that it needs, and reports it in its probes. The leader moves the
+//! timers towards the longest of these. It lengthens them immediately, and shortens them only after a delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,17 +12,19 @@ use crate::ids::NodeId;
 use crate::limits::{REASSIGN_PATIENCE_MS, TIMERS_HOLD_MS};
 use crate::timers::Timers;
 
-/// Round trips are measured in periods of at least this time and this many samples.
+/// Minimum duration of a round-trip measurement period. A period also needs `PERIOD_SAMPLES` samples.
 const PERIOD: Duration = Duration::from_secs(1);
 const PERIOD_SAMPLES: u32 = 10;
-/// A member's report counts for this long. A stalling member is often down for a moment, and must be heard all the same.
+/// How long a member's report stays valid. A stalling member is often briefly down, but its report must still
+/// apply.
 const REPORT_LIFE: Duration = Duration::from_secs(5);
 
-/// The round-trip time to one member: the shortest sample of the last two periods, so that a stall does not count. A delay that all
-/// samples have, such as a slow sync in every round, does count: it shortens the usable lease just as distance does.
+/// The round-trip time to one member: the minimum over the last two periods, which filters out stalls. A
+/// delay in all samples, such as a slow disk sync in every round, is included, because it shortens the usable
+/// lease just as distance does.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrip {
-    /// The running period: its start, its samples and the shortest of them.
+    /// The current period: its start time, sample count and shortest sample.
     running: Option<(Duration, u32, Duration)>,
     finished: [Option<Duration>; 2],
 }
@@ -42,10 +44,10 @@ impl RoundTrip {
     }
 }
 
-/// What one node knows about changes of the timers.
+/// This node's state for adjusting the timers.
 #[derive(Debug, Default)]
 pub(super) struct Tuning {
-    /// `[cluster] failure_timeout`.
+    /// The value of `[cluster] failure_timeout`.
     configured: Duration,
     /// When this node applied the current timers.
     applied: Duration,
@@ -56,7 +58,7 @@ pub(super) struct Tuning {
 }
 
 impl Liveness {
-    /// The timers in the session table. To be called together with [`Self::set_view`].
+    /// Sets the timers that are stored in the session table. Call this together with [`Self::set_view`].
     pub fn set_timers(&mut self, now: Duration, timers: Timers) {
         if timers != self.timers {
             self.timers = timers;
@@ -64,12 +66,12 @@ impl Liveness {
         }
     }
 
-    /// The shortest failure timeout that this node's operator wants.
+    /// Sets this node's configured minimum failure timeout.
     pub fn set_shortest_timeout(&mut self, timeout: Duration) {
         self.tuning.configured = timeout;
     }
 
-    /// The round-trip times to the members that were heard recently.
+    /// Returns the round-trip times to the members that have sent a message recently.
     pub fn round_trips(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
         let heard = self
             .peers
@@ -91,8 +93,8 @@ impl Liveness {
             .fold(self.wanted_timeout(now), Duration::max)
     }
 
-    /// The step that this node, as the leader, has to propose now. To be asked at each tick, once the table has version
-    /// [`TIMERS_FROM`](crate::limits::TIMERS_FROM).
+    /// Returns the timer change that this node, as leader, must propose now. Call this on each tick, once the
+    /// table has version [`TIMERS_FROM`](crate::limits::TIMERS_FROM).
     pub fn next_timers(&mut self, now: Duration) -> Option<Timers> {
         let (timers, needed) = (self.timers, self.needed_timeout(now));
         if needed >= timers.timeout() {
@@ -108,7 +110,8 @@ impl Liveness {
             () if next.lease() < timers.lease() => {
                 since(self.tuning.needed) >= Duration::from_millis(TIMERS_HOLD_MS)
             }
-            // The leases of earlier leaders have expired if there is a judgement, and this leader's own after one wait.
+            // All longer leases must have expired. `Liveness::judgement` guarantees that for earlier leaders,
+            // and one lease wait does for this leader.
             () if next.timeout() < timers.timeout() => {
                 self.judgement(now).is_some() && since(self.tuning.applied) >= timers.lease_wait()
             }
@@ -131,15 +134,17 @@ impl Liveness {
             let round_trips = heard.filter_map(|peer| peer.round_trip.get());
             return round_trips.map(Timers::timeout_for).fold(least, Duration::max);
         }
-        // A stalling node often takes the others for down, so their last reports count.
+        // A stalling node often wrongly considers the others down, so use their last reports instead of their
+        // state.
         let is_well = |peer: &Peer| peer.health == Health::Well && now < peer.observed + REPORT_LIFE;
         match self
             .members
             .is_quorum(|node| self.peers.get(&node).is_some_and(is_well))
         {
-            // Its own stalls distort what it measures, and the others measure the same paths.
+            // This node's stalls distort its measurements, and the other members measure the same paths.
             true => least,
-            // The cluster cannot do without stalling members, and failovers between them would only add to the disruption.
+            // The quorum depends on stalling members, and failovers between them would only add to the
+            // disruption.
             false => Timers::TIMEOUT_MAX,
         }
     }

@@ -1,4 +1,4 @@
-//! The few things that the log asks of a file system, so that tests can put a faulty one beneath it.
+//! File system abstraction for the Raft log, so that tests can inject disk faults.
 
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
@@ -10,28 +10,28 @@ use nix::fcntl::posix_fallocate;
 
 /// A file system.
 pub trait Disk: Debug + Send + Sync {
-    /// Makes a new file with `octets` zeros, their space on the disk assured.
+    /// Creates a zero-filled file of `octets` bytes, with its disk space preallocated.
     fn create(&self, path: &Path, octets: u64) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens a file to read and write it.
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Renames a file, over any other.
+    /// Renames a file, replacing any existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a folder.
+    /// Returns the file names in a directory.
     fn list(&self, folder: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes what was created, renamed and removed in a folder durable.
+    /// Syncs a directory, which makes file creations, renames and removals in it durable.
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
 }
 
 /// An open file.
 pub trait DiskFile: Debug + Send + Sync {
-    /// Fills `octets` from `offset` on.
+    /// Reads exactly `octets.len()` bytes at `offset`.
     fn read_at(&self, octets: &mut [u8], offset: u64) -> io::Result<()>;
 
     /// Writes all of `octets`.
@@ -40,14 +40,14 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Makes what was written durable (fdatasync).
     fn sync(&self) -> io::Result<()>;
 
-    /// The file's size in octets.
+    /// Returns the file's size in bytes.
     fn size(&self) -> io::Result<u64>;
 
-    /// Makes the file at least so long, the space assured.
+    /// Extends the file to at least `octets` bytes, with the disk space preallocated.
     fn allocate(&self, octets: u64) -> io::Result<()>;
 }
 
-/// The machine's own file system.
+/// The host's real file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemDisk;
 

@@ -1,4 +1,5 @@
-//! The durable log: segments, spares and snapshots in one folder. Opening it is in `recovery`.
+//! The Raft log on disk: segments, spare segments and snapshots in one directory. The `recovery` module reads
+//! them at start-up.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -24,19 +25,19 @@ use crate::limits::{RECORD_OCTETS_MAX, SEGMENT_OCTETS, SNAPSHOT_LOG_OCTETS_MIN, 
 use crate::log_records::SegmentStart;
 use crate::table::{RestoreError, TableImage};
 
-/// From this size of a snapshot on, the files that it replaces are freed by [`close_slowly`].
+/// If a snapshot is at least this large, [`close_slowly`] frees the files that it replaces.
 const LARGE_SNAPSHOT_OCTETS: u64 = 8 << 20;
-/// Leaves the disk time for the log's syncs between two files that are freed.
+/// Pause between freeing two files, which gives the disk time for the log's syncs.
 const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Sizes of a log, and the file system beneath it.
+/// The size parameters and the file system of a [`DiskLog`].
 #[derive(Clone, Debug)]
 pub struct DiskLogOptions {
-    /// Octets of a segment.
+    /// The size of a segment in bytes.
     pub segment_octets: u64,
     /// Spare segments held in reserve.
     pub spares: usize,
-    /// No snapshot is taken before the log has this many octets.
+    /// Minimum size of the log before a snapshot is taken, in bytes.
     pub snapshot_octets_min: u64,
     /// The file system.
     pub disk: Arc<dyn Disk>,
@@ -53,13 +54,13 @@ impl Default for DiskLogOptions {
     }
 }
 
-/// A segment that is full.
+/// A segment that is no longer written to.
 #[derive(Debug)]
 pub(super) struct Sealed {
     pub(super) number: u64,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
-    /// The highest index in it.
+    /// The highest log index in the segment.
     pub(super) last_index: u64,
 }
 
@@ -71,16 +72,16 @@ struct Job {
     thread: JoinHandle<()>,
 }
 
-/// The durable log in a data folder.
+/// The Raft log in a data directory.
 #[derive(Debug)]
 pub struct DiskLog {
     folder: PathBuf,
     options: DiskLogOptions,
-    /// 0: the log is empty and nobody's.
+    /// 0 if the log has not been bootstrapped yet.
     node_id: u64,
     first_members: ConfState,
     hard_state: HardState,
-    /// The hard state as the log has it; the commit index in it may be older.
+    /// The hard state that was last written. Its commit index may lag behind.
     written_hard_state: HardState,
     snapshot: SnapshotMeta,
     snapshot_file: Option<SnapshotFile>,
@@ -96,17 +97,17 @@ pub struct DiskLog {
     octets_since_snapshot: u64,
     job: Option<Job>,
     recovery: Recovery,
-    /// Held as long as the log is.
+    /// The lock on the data directory, held while the log is open.
     _lock: File,
 }
 
 impl DiskLog {
-    /// Opens the log in a folder, which is made where there is none.
+    /// Opens the log in a directory, creating the directory if necessary.
     pub fn open(folder: &Path) -> Result<Self, LogError> {
         Self::open_with(folder, DiskLogOptions::default())
     }
 
-    /// Opens the log with sizes and a disk of the caller's choice.
+    /// Opens the log with custom sizes or a custom file system.
     pub fn open_with(folder: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
         let lock = recovery::lock(folder)?;
         let found = recovery::recover(folder, &options)?;
@@ -161,8 +162,8 @@ impl DiskLog {
         self.active.as_mut().expect("raft writes after bootstrap only")
     }
 
-    /// Frames a record into the buffer; where the segment is full, a new one is begun first. Returns the offset of
-    /// the record and the number of its segment.
+    /// Appends a framed record to the write buffer, first starting a new segment if the active one is full.
+    /// Returns the record's offset and segment number.
     fn write(&mut self, kind: Kind, record: &[u8]) -> Result<(u64, u64), LogError> {
         let octets = frame::framed_octets(record.len()) as u64;
         let smallest = self.options.segment_octets - HEADER_OCTETS;
@@ -211,7 +212,8 @@ impl DiskLog {
         self.write_start()
     }
 
-    /// Says again what must not go with the segments in front of this one.
+    /// Writes the segment's first record, which repeats the state that must survive the deletion of earlier
+    /// segments.
     fn write_start(&mut self) -> Result<(), LogError> {
         let start = SegmentStart {
             hard_state: self.hard_state.encode_to_vec(),
@@ -262,7 +264,8 @@ impl DiskLog {
         }
     }
 
-    /// Lets go of the log in front of the snapshot, and of older snapshots.
+    /// Switches to a newly written snapshot, and deletes the segments that it covers and the previous
+    /// snapshot.
     fn adopt(&mut self, meta: SnapshotMeta, octets: u64) -> Result<(), LogError> {
         self.flush()?;
         let path = snapshot_file::path(&self.folder, meta.index);
@@ -297,7 +300,8 @@ impl DiskLog {
             .map_err(LogError::io("sync", &self.folder))
     }
 
-    /// Removes a snapshot file that is of no use but names subscribers. If that fails, the next start removes it.
+    /// Removes an unused snapshot file, because it contains personal data. If that fails, the next start
+    /// removes it.
     fn discard(&self, path: &Path) {
         let _ = self.options.disk.remove(path);
     }
@@ -310,7 +314,8 @@ impl DiskLog {
     }
 }
 
-/// The kernel frees a removed file when it is closed. For hundreds of megabytes, that takes longer than the failure timeout.
+/// Closes removed files one at a time on a background thread. The kernel frees a removed file when it is
+/// closed, and for hundreds of megabytes that takes longer than the failure timeout.
 fn close_slowly(removed: Vec<Box<dyn DiskFile>>) {
     if !removed.is_empty() {
         let close = || {
@@ -342,7 +347,7 @@ impl LogStore for DiskLog {
         self.first_members = members.clone();
         self.snapshot.members = members.clone();
         match self.active {
-            // A process ended before the first record was written.
+            // An earlier process created the segment, but exited before writing its first record.
             Some(_) => self.write_start()?,
             None => self.begin(1, 0)?,
         }
@@ -440,7 +445,7 @@ impl LogStore for DiskLog {
             let written = snapshot_file::write_image(&*disk, &folder, &about, &image);
             // Freeing a large image takes long, and the log joins this thread once it has the result.
             drop(image);
-            // The log may be gone by now; then nobody asks for the result.
+            // The log may have been dropped, in which case the result is not needed.
             let _ = sender.send(written);
         };
         let thread = std::thread::Builder::new()
@@ -464,7 +469,7 @@ impl LogStore for DiskLog {
         let meta = job.meta.clone();
         self.abandon_job();
         match result {
-            // An installed one has overtaken it.
+            // A snapshot installed from the leader has superseded this one.
             Ok(_) if meta.index == self.snapshot.index => Ok(None),
             Ok(_) if meta.index < self.snapshot.index => {
                 self.discard(&snapshot_file::path(&self.folder, meta.index));
@@ -540,7 +545,7 @@ impl DiskLog {
 }
 
 impl Drop for DiskLog {
-    /// The folder is unlocked only when nothing writes to it any more.
+    /// Waits for the snapshot thread, so that nothing writes to the directory after it is unlocked.
     fn drop(&mut self) {
         self.abandon_job();
     }

@@ -1,46 +1,46 @@
-//! What can go wrong with the data folder, in words for whoever has to mend it.
+//! Errors of the Raft log and the data directory, with remedies for the operator.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::table::RestoreError;
 
-/// An error of the log. None of them can be retried: what the disk holds is no longer known.
+/// An error of the Raft log. None can be retried, because the contents of the disk are then unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk refused.
+    /// A file operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The data folder cannot be written.
+    /// The data directory is not writable.
     #[error(
         "cannot write to the data directory {path}: {source}; give Holdfast's user write access, or set \
          [node] data_dir to another directory"
     )]
     NotWritable {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Another process has the folder.
+    /// Another process has locked the data directory.
     #[error(
         "the data directory {path} is in use by process {pid}; stop that process first, or set [node] \
          data_dir to another directory"
     )]
     Locked {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// As the lock file says; `?` where it does not.
+        /// The process ID from the lock file, or `?` if unknown.
         pid: String,
     },
-    /// Written by a newer Holdfast.
+    /// A newer Holdfast release wrote the file.
     #[error(
         "{path} has format version {found}, but this Holdfast supports versions up to {known}; run the \
          Holdfast version that wrote the file"
@@ -48,26 +48,26 @@ pub enum LogError {
     NewerVersion {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         found: u32,
-        /// Ours.
+        /// The newest version that this binary supports.
         known: u32,
     },
-    /// The folder belongs to another node.
+    /// The data directory belongs to another node.
     #[error(
         "the data directory {path} belongs to node {found}, but the configuration is for node {expected}, \
          and a node must not use another node's data. Remedy: set [node] data_dir to the directory of node \
          {expected} or, if this host is node {found}, correct [node] id"
     )]
     OtherNode {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The node ID stored in the directory.
         found: u64,
-        /// Who we are.
+        /// The configured node ID.
         expected: u64,
     },
-    /// Something that was durably committed is gone.
+    /// Data that had been synced is corrupt or missing.
     #[error(
         "{path} is damaged at offset {offset}: {what}. The damaged data was committed, so Holdfast does not \
          start without it. Remedy for a standalone node: do not restore an old copy; move the data \
@@ -78,9 +78,9 @@ pub enum LogError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where in it, in octets.
+        /// The byte offset of the damage.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the damage.
         what: String,
     },
     /// The disk is full and the reserve is used up.
@@ -89,13 +89,13 @@ pub enum LogError {
          system and restart the node"
     )]
     Full {
-        /// The folder.
+        /// The directory or file that could not be written.
         path: PathBuf,
     },
-    /// A record is larger than the log takes.
+    /// A record exceeds the log's size limit.
     #[error("a record of {octets} bytes exceeds the size limit of the Raft log")]
     RecordTooLarge {
-        /// Its size.
+        /// The record's size in bytes.
         octets: usize,
     },
 }

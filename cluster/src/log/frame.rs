@@ -1,4 +1,4 @@
-//! The frame around every record of a log or snapshot file.
+//! Framing and checksums of the records in log and snapshot files.
 //!
 //! ```text
 //!  0       4       8        12  13  14    16           24
@@ -7,10 +7,10 @@
 //! +-------+-------+--------+---+---+-----+------------+---------+---------+
 //! ```
 //!
-//! Numbers are little-endian. The CRC-32C covers the file's own number, then everything after itself but the
-//! padding: a frame that was left over from another file does not count. The length is that of the record; the
-//! padding makes the frame a multiple of eight octets. `synced end` is the offset in this file below which all was
-//! durable when the frame was written.
+//! Numbers are little-endian. The CRC-32C covers the file's number, followed by all fields from `length` to
+//! `record`. A leftover frame from another file is therefore invalid. `length` is the size of the record, and
+//! the padding makes the frame a multiple of eight bytes. All data in the file below the offset `synced end`
+//! was durable when the frame was written.
 
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ pub(super) const FRAME_VERSION: u8 = 1;
 
 const MAGIC: [u8; 4] = *b"HfR\xa7";
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -59,11 +59,11 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) kind: Kind,
-    /// Where the record lies in the file.
+    /// The record's byte range in the file.
     pub(super) record: Range<usize>,
     /// Where the next frame begins.
     pub(super) next: usize,
-    /// Below this offset all was durable when the frame was written.
+    /// All data below this offset was durable when the frame was written.
     pub(super) synced: u64,
 }
 
@@ -72,13 +72,13 @@ pub(super) struct Frame {
 pub(super) enum NoFrame {
     /// Only zeros, or the end of the file.
     Empty,
-    /// Something else than a frame.
+    /// The data is not a valid frame.
     Broken(&'static str),
-    /// A whole frame, written by a newer program.
+    /// A valid frame with a newer format version.
     Newer(u8),
 }
 
-/// Octets that a record takes with its frame.
+/// Returns the size in bytes of a record with its frame header and padding.
 pub(super) fn framed_octets(record: usize) -> usize {
     (FRAME_HEADER_OCTETS + record).next_multiple_of(ALIGNMENT)
 }
@@ -97,7 +97,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, file: u64, kind: Kind, synced: u64, re
     buffer.resize(start + framed_octets(record.len()), 0);
 }
 
-/// The frame at an offset of a file's octets.
+/// Parses the frame at `offset` in a file's contents. `file` is the number of the file.
 pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoFrame> {
     let Some(rest) = octets.get(offset..).filter(|rest| !rest.is_empty()) else {
         return Err(NoFrame::Empty);

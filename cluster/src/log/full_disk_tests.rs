@@ -1,4 +1,4 @@
-//! A disk that has no room left.
+//! Tests of the Raft log on a full disk.
 
 use std::fs;
 use std::io;
@@ -12,7 +12,7 @@ use super::disk::{Disk, DiskFile, SystemDisk};
 use super::tests::{SEGMENT, append, entry, finish_snapshot, indexes, members, options, segment, table_at};
 use super::{DiskLog, DiskLogOptions, LogError, LogStore, SnapshotMeta};
 
-/// A disk with a budget of octets that new files may take.
+/// A disk with a limited number of free bytes.
 #[derive(Debug)]
 struct SmallDisk {
     free: Arc<AtomicU64>,
@@ -21,7 +21,7 @@ struct SmallDisk {
 #[derive(Debug)]
 struct SmallFile {
     file: Box<dyn DiskFile>,
-    /// Space that the file has been given.
+    /// Bytes allocated to the file.
     allocated: AtomicU64,
     free: Arc<AtomicU64>,
 }
@@ -137,7 +137,7 @@ fn on_a_full_disk_the_reserve_keeps_the_log_going_and_is_told() {
     assert!(segment(folder.path(), 3).exists(), "the whole reserve was used");
     drop(log);
 
-    // There is room again: everything that was synced is there.
+    // After space is freed, the log reopens with all synced entries.
     free.store(8 * SEGMENT, Ordering::Relaxed);
     let disk = Arc::new(SmallDisk { free });
     let log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() }).expect("opens");

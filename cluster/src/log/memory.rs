@@ -1,4 +1,4 @@
-//! A log that forgets: for simulation and tests.
+//! An in-memory Raft log, for simulation and tests.
 
 use std::convert::Infallible;
 
@@ -9,7 +9,7 @@ use super::places::Collect;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::table::{RestoreError, TableImage};
 
-/// A log in memory. A clone of it is what a restarted node would find.
+/// An in-memory log. Clone it to simulate the state that a restarted node finds.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryLog {
     hard_state: HardState,
@@ -22,12 +22,12 @@ pub struct MemoryLog {
 }
 
 impl MemoryLog {
-    /// An empty log that never wants a snapshot.
+    /// Creates an empty log that never requests a snapshot.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty log that wants a snapshot after so many entries.
+    /// Creates an empty log that requests a snapshot when it has more than `entries_max` entries.
     pub fn with_snapshots(entries_max: usize) -> Self {
         Self {
             entries_max: Some(entries_max),
@@ -35,7 +35,7 @@ impl MemoryLog {
         }
     }
 
-    /// What a new process knows of it.
+    /// Resets the per-process state, as if a new process had opened the log.
     pub(super) fn reopened(&mut self) {
         self.finished = None;
         self.recovery = Recovery {
@@ -45,7 +45,7 @@ impl MemoryLog {
         };
     }
 
-    /// Where the entry `index` is or would be.
+    /// Converts a log index to a position in `entries`, clamped to its length.
     fn position(&self, index: u64) -> usize {
         let first = self.entries.first().map_or(index, |entry| entry.index);
         (index.saturating_sub(first) as usize).min(self.entries.len())

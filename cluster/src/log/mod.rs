@@ -1,10 +1,11 @@
-//! The log beneath consensus, and the snapshots that shorten it.
+//! Storage for the Raft log and its snapshots.
 //!
-//! [`DiskLog`] keeps both in one folder; [`MemoryLog`] and [`SimulatedLog`] are for simulation. What a store returned from `sync` is
-//! durable: it survives the loss of power, or the store says so and refuses to open.
+//! [`DiskLog`] keeps both in one directory. [`MemoryLog`] and [`SimulatedLog`] are for simulation. Once
+//! `sync` has returned, the data survives a power failure. If synced data is nevertheless missing, the store
+//! reports that and refuses to open.
 //!
-//! An error of a store is final. After a failed write or fdatasync nobody knows what the disk holds, so the process
-//! has to end and start again from what it then finds.
+//! Every storage error is fatal. After a failed write or fdatasync, the contents of the disk are unknown, so
+//! the process must restart and recover from the files.
 
 mod disk;
 mod disk_log;
@@ -37,36 +38,36 @@ pub use simulated::{SimulatedDisk, SimulatedLog};
 
 use crate::table::TableImage;
 
-/// What a snapshot contains.
+/// The log position and membership that a snapshot covers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SnapshotMeta {
-    /// The last log index in it; 0: there is no snapshot.
+    /// The last log index in the snapshot, or 0 if there is no snapshot.
     pub index: u64,
     /// The term of that entry.
     pub term: u64,
-    /// The members of the group at that index.
+    /// The cluster members at that index.
     pub members: ConfState,
 }
 
-/// What was found when a store was opened, to be said in the node's log.
+/// A summary of what was found when a store was opened, for logging.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// Index of the snapshot; 0: none.
+    /// The index of the snapshot, or 0 if there is none.
     pub snapshot: u64,
-    /// The entries behind it.
+    /// The number of entries after the snapshot.
     pub entries: u64,
-    /// A torn write that was cut off. It had not been synced, so nobody was told of it.
+    /// A torn write that was discarded. It had not been synced, so it was never acknowledged.
     pub cut: Option<Cut>,
 }
 
-/// A torn write.
+/// A torn (incomplete) write that was discarded at the end of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The file.
+    /// The segment file.
     pub path: PathBuf,
-    /// Where it began.
+    /// The file offset of the write.
     pub offset: u64,
-    /// How long it was.
+    /// The length of the write in bytes.
     pub octets: u64,
 }
 
@@ -88,84 +89,91 @@ impl fmt::Display for Recovery {
     }
 }
 
-/// What the log takes, in octets.
+/// The storage used by the log, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogSizes {
-    /// The entries behind the snapshot.
+    /// The size of the entries after the snapshot.
     pub log: u64,
-    /// The newest snapshot.
+    /// The size of the newest snapshot.
     pub snapshot: u64,
 }
 
-/// Where the log and its snapshots are kept.
+/// Storage for the Raft log and its snapshots.
 ///
-/// Indexes are raft's: the first entry has index 1, the entries up to the snapshot's index may be gone.
+/// As in Raft, the first entry has index 1. Entries up to the snapshot's index may have been deleted.
 pub trait LogStore: fmt::Debug + Send {
-    /// Prepares an empty store for a node and its first group, or checks that the store is this node's.
+    /// Initializes an empty store with the node's ID and the initial members. For an existing store, checks
+    /// that it belongs to this node.
     fn bootstrap(&mut self, node_id: u64, members: &ConfState) -> Result<(), LogError>;
 
-    /// What was found at opening.
+    /// Returns what was found when the store was opened.
     fn recovery(&self) -> &Recovery;
 
-    /// What raft must not forget.
+    /// Returns Raft's persistent state: term, vote and commit index.
     fn hard_state(&self) -> HardState;
 
-    /// The newest snapshot; with index 0 and the first members where there is none.
+    /// Returns the metadata of the newest snapshot. Without a snapshot, it has index 0 and the initial
+    /// members.
     fn snapshot(&self) -> &SnapshotMeta;
 
-    /// Index of the last entry, or of the snapshot where there is none.
+    /// Returns the index of the last entry, or of the snapshot if there are no entries.
     fn last_index(&self) -> u64;
 
-    /// The term of an entry or of the snapshot. `None` for what is not there.
+    /// Returns the term of an entry or of the snapshot, or `None` if the index is not stored.
     fn term(&self, index: u64) -> Option<u64>;
 
-    /// The entries in `low..high`, which are there; no more than `octets_max`, but at least one.
+    /// Returns the entries in `low..high`, which must be stored. The result is limited to `octets_max` bytes,
+    /// but has at least one entry.
     fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError>;
 
-    /// Appends entries. The first one's index is at most one more than the last; what it overlaps is dropped.
+    /// Appends entries. The first index must be at most `last_index() + 1`. Stored entries from that index on
+    /// are dropped.
     fn append(&mut self, entries: &[Entry]) -> Result<(), LogError>;
 
-    /// Notes the hard state. A change of the commit index alone need not be made durable.
+    /// Stores the hard state. A change of only the commit index need not be made durable.
     fn set_hard_state(&mut self, hard_state: &HardState) -> Result<(), LogError>;
 
-    /// Makes all of it durable.
+    /// Makes all earlier writes durable.
     fn sync(&mut self) -> Result<(), LogError>;
 
-    /// Hands out the parts of the newest snapshot.
+    /// Calls `part` for each chunk of the newest snapshot.
     fn read_snapshot(
         &self,
         part: &mut dyn FnMut(&[u8]) -> Result<(), crate::table::RestoreError>,
     ) -> Result<(), LogError>;
 
-    /// Whether the log has outgrown twice the snapshot and none is being written.
+    /// Returns whether a snapshot is due: the log is more than twice the size of the last snapshot, and none
+    /// is being written.
     fn wants_snapshot(&self) -> bool;
 
-    /// Begins to write a snapshot beside everything else.
+    /// Starts to write a snapshot in the background.
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError>;
 
-    /// Takes note of a snapshot that is written: the log in front of it goes. Its index, or the reason why there is
-    /// none; the log then goes on without.
+    /// Polls the background snapshot. On success, deletes the entries that it covers and returns its index.
+    /// On failure, returns the reason, and the log remains usable.
     fn finish_snapshot(&mut self) -> Result<Option<Result<u64, String>>, LogError>;
 
-    /// Whether a snapshot was begun and [`Self::finish_snapshot`] has not taken note of it yet.
+    /// Returns whether a snapshot was started and [`Self::finish_snapshot`] has not collected its result yet.
     fn is_writing_snapshot(&self) -> bool {
         false
     }
 
-    /// Makes later entries go to new files. Returns the index that a snapshot must reach for all earlier entries to leave the store.
+    /// Starts a new file for later entries. Returns the index that a snapshot must reach for all earlier
+    /// files to be deleted.
     fn seal(&mut self) -> Result<u64, LogError> {
         Ok(self.last_index())
     }
 
-    /// Puts a snapshot that came from the leader in place of everything.
+    /// Replaces the whole log with a snapshot received from the leader.
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError>;
 
-    /// Work for idle moments, once a second.
+    /// Performs periodic maintenance. Call this once per second.
     fn maintain(&mut self) -> Result<(), LogError>;
 
-    /// Whether the disk is full and the log lives on its reserve: new calls are to be refused.
+    /// Returns whether the disk is full and the log is using its spare segments. New calls must then be
+    /// refused.
     fn reserve_in_use(&self) -> bool;
 
-    /// How large it is.
+    /// Returns the sizes of the log and the snapshot.
     fn sizes(&self) -> LogSizes;
 }

@@ -1,4 +1,4 @@
-//! Where each entry lies, and the newest entries themselves.
+//! In-memory index of where each log entry is stored on disk, with a cache of the newest entries.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use raft::eraftpb::Entry;
 use super::SnapshotMeta;
 use crate::limits::ENTRY_CACHE_OCTETS;
 
-/// Where an entry lies on the disk.
+/// The location of a log entry on disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) term: u64,
@@ -16,17 +16,17 @@ pub(super) struct Place {
     pub(super) segment: u64,
     /// Offset of the record in the segment.
     pub(super) offset: u64,
-    /// Octets of the record.
+    /// Size of the record in bytes.
     pub(super) octets: u32,
 }
 
-/// The entries behind the snapshot, without gaps.
+/// The locations of all entries after the snapshot, without gaps.
 #[derive(Debug, Default)]
 pub(super) struct Places {
-    /// Index in front of the first place.
+    /// The log index just before the first stored entry.
     before: u64,
     places: VecDeque<Place>,
-    /// The last entries.
+    /// The newest entries.
     cache: VecDeque<Entry>,
     cache_octets: usize,
 }
@@ -94,7 +94,7 @@ impl Places {
     }
 }
 
-/// Collects entries until they are enough.
+/// Collects entries up to a size limit.
 #[derive(Debug)]
 pub(super) struct Collect {
     pub(super) entries: Vec<Entry>,
@@ -111,7 +111,7 @@ impl Collect {
         }
     }
 
-    /// Adds an entry; `false` if there was no room for it. The first one always fits.
+    /// Adds an entry. Returns `false` if it would exceed the limit. The first entry always fits.
     pub(super) fn add(&mut self, entry: Entry) -> bool {
         self.octets = self.octets.saturating_add(entry.encoded_len() as u64);
         if !self.entries.is_empty() && self.octets > self.octets_max {

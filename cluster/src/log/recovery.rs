@@ -1,4 +1,5 @@
-//! Opening a data folder: the lock, the newest snapshot, the segments in order.
+//! Opens the Raft log at start-up: locks the data directory, checks the newest snapshot and replays the
+//! segments in order.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -19,7 +20,7 @@ use super::spares::Spares;
 use super::{Cut, Recovery, SnapshotMeta};
 use crate::log_records::SegmentStart;
 
-/// What is in the folder.
+/// The state of the log as read from the data directory.
 pub(super) struct Found {
     pub(super) node_id: u64,
     pub(super) first_members: ConfState,
@@ -31,7 +32,7 @@ pub(super) struct Found {
     pub(super) active: Option<Segment>,
     pub(super) active_last_index: u64,
     pub(super) spares: Spares,
-    /// Octets of the entries behind the snapshot.
+    /// Size of the entries after the snapshot, in bytes.
     pub(super) octets: u64,
     pub(super) recovery: Recovery,
     /// The segments conflict with the snapshot, because a crash interrupted its installation.
@@ -42,10 +43,10 @@ pub(super) fn segment_path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("segment-{number:020}"))
 }
 
-/// Whoever takes a data folder locks this file of it, and writes his process id there.
+/// The file that a process locks to claim a data directory. It contains that process's ID.
 pub const LOCK_FILE: &str = "lock";
 
-/// Makes the folder if need be and takes it for this process alone.
+/// Creates the directory if necessary, and locks it exclusively.
 pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
     let not_writable = |source| LogError::NotWritable {
         path: folder.to_path_buf(),
@@ -86,7 +87,7 @@ pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
     Ok(file)
 }
 
-/// Reads the folder. Only a torn write behind everything that was durable is cut off.
+/// Reads the log from the directory. The only log data ever discarded is a torn write after the last sync.
 pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Found, LogError> {
     let disk = &options.disk;
     let names = disk.list(folder).map_err(LogError::io("list", folder))?;
@@ -156,7 +157,7 @@ fn read_segments(
     Ok(segments)
 }
 
-/// Where each segment ends, as the one after it says; `None` for the last one.
+/// Returns each segment's end offset, as recorded in the next segment's header. `None` for the last segment.
 fn sealed_ends(
     folder: &Path,
     options: &DiskLogOptions,
@@ -172,7 +173,7 @@ fn sealed_ends(
     Ok(ends)
 }
 
-/// Older snapshots were about to be removed.
+/// Validates and returns the newest snapshot. Deletes older ones, which an interrupted cleanup has left.
 fn newest_snapshot(
     folder: &Path,
     options: &DiskLogOptions,
@@ -232,9 +233,9 @@ struct Replay {
     snapshot: SnapshotMeta,
     places: Places,
     octets: u64,
-    /// Entries from here on wait for others in front of them, which a later overwrite may bring.
+    /// The first index after a gap in the log. A later overwrite may still close the gap.
     gap: Option<u64>,
-    /// The log went another way than the snapshot that was put in its place.
+    /// The log conflicts with the snapshot that was installed to replace it.
     superseded: bool,
 }
 
@@ -252,7 +253,7 @@ impl Replay {
         }
     }
 
-    /// Returns the highest index in the segment.
+    /// Replays one segment. Returns the highest log index in it.
     fn segment(&mut self, path: &Path, number: u64, scan: &Scan) -> Result<u64, LogError> {
         let mut last_index = 0;
         for frame in &scan.frames {

@@ -1,15 +1,15 @@
-//! One file of the log: a header page, then frames, then preallocated zeros.
+//! A segment file of the Raft log: a header page, then frames, then preallocated zeros.
 //!
 //! ```text
-//! 0      magic, version, number, end of the segment before, CRC
-//! 512    marker A   how far the segment is durable: offset, count, CRC
-//! 1024   marker B   (written in turn, so that one is always whole)
+//! 0      magic, version, number, end of the previous segment, CRC
+//! 512    marker A   end of the synced data: offset, count, CRC
+//! 1024   marker B   (A and B alternate, so that one is always intact)
 //! 4096   frames
 //! ```
 //!
-//! A marker is written after each fdatasync and made durable by the next one. What lies below the marker, or below
-//! the `synced end` in any frame, was durable; damage there is a lost disk. What lies above and is no whole frame
-//! is a write that the power cut short, which nobody was told of.
+//! A marker is written after each fdatasync, and made durable by the next one. Data below the marker, or
+//! below the `synced end` of any frame, was durable, so damage there means that the disk has lost data. An
+//! incomplete frame above that point is a write torn by a power failure, which was never acknowledged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct Segment {
     pub(super) number: u64,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
-    /// All below is durable.
+    /// The end offset of the frames. All data below it is durable.
     pub(super) end: u64,
     pub(super) capacity: u64,
     marker_count: u64,
@@ -37,20 +37,20 @@ pub(super) struct Segment {
     marker_pending: bool,
 }
 
-/// What a scan found.
+/// The contents of a segment file, parsed into frames.
 #[derive(Debug)]
 pub(super) struct Scan {
     pub(super) octets: Vec<u8>,
     pub(super) frames: Vec<Frame>,
     /// Where the frames end.
     pub(super) end: u64,
-    /// Octets of a torn write behind the end.
+    /// The length of a torn write after `end`, in bytes.
     pub(super) torn: u64,
     marker_count: u64,
 }
 
 impl Segment {
-    /// Writes the header of a spare file, makes it durable and gives the file its name.
+    /// Turns a spare file into a new segment: writes and syncs the header, then renames the file.
     pub(super) fn begin(
         disk: &dyn Disk,
         spare: &Path,
@@ -78,7 +78,8 @@ impl Segment {
         })
     }
 
-    /// Opens the last segment after a scan: a torn write is wiped, so that nothing of it can come back later.
+    /// Reopens the last segment for appending. A torn write is overwritten with zeros, so that no part of it
+    /// can later be read as a valid frame.
     pub(super) fn resume(
         file: Box<dyn DiskFile>,
         path: PathBuf,
@@ -115,7 +116,7 @@ impl Segment {
         self.capacity.saturating_sub(self.end)
     }
 
-    /// Writes frames at the end and makes them durable, with all that came before.
+    /// Appends frames, syncs the file and writes the next marker.
     pub(super) fn append(&mut self, frames: &[u8]) -> Result<(), LogError> {
         if !frames.is_empty() {
             self.file
@@ -132,7 +133,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Makes the marker durable too; for when there is nothing else to write.
+    /// Syncs the last marker. Needed when no further write would sync it.
     pub(super) fn settle(&mut self) -> Result<(), LogError> {
         if self.marker_pending {
             self.file.sync().map_err(LogError::io("sync", &self.path))?;
@@ -142,7 +143,7 @@ impl Segment {
     }
 }
 
-/// Reads a segment. `sealed_end` is where it ends, for all but the last one.
+/// Reads and validates a segment. `sealed_end` is its recorded end offset, or `None` for the last segment.
 pub(super) fn scan(
     file: &dyn DiskFile,
     path: &Path,
@@ -190,7 +191,8 @@ pub(super) fn scan(
     })
 }
 
-/// The length up to the last byte that is not zero. A segment can end in megabytes of zeros, so they are skipped in blocks.
+/// The length up to the last byte that is not zero. A segment can end in megabytes of zeros, so they are
+/// skipped in blocks.
 fn length_without_zeros(mut bytes: &[u8]) -> usize {
     while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
         bytes = rest;
@@ -201,7 +203,7 @@ fn length_without_zeros(mut bytes: &[u8]) -> usize {
         .map_or(0, |last| last + 1)
 }
 
-/// All frames, and why there is no further one.
+/// Parses consecutive frames. Also returns why parsing stopped.
 fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, NoFrame) {
     let mut frames = Vec::new();
     let mut position = HEADER_OCTETS as usize;
@@ -216,8 +218,8 @@ fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, NoFrame) {
     }
 }
 
-/// The highest synced end that whole frames behind a broken one speak of: it tells a torn write, whose frames
-/// were all written together, from damage in the midst of what was durable.
+/// Returns the highest `synced end` among the valid frames after a broken one. This distinguishes a torn
+/// write, whose frames were all written together, from corruption of synced data.
 fn later_synced(octets: &[u8], position: usize, number: u64) -> u64 {
     // A frame starts with its magic number, so none starts among the final zeros.
     (position.next_multiple_of(ALIGNMENT)..length_without_zeros(octets))
@@ -249,7 +251,7 @@ fn marker(end: u64, count: u64) -> Vec<u8> {
     marker
 }
 
-/// What a segment says of where the one before it ends.
+/// Reads the end offset of the previous segment from this segment's header.
 pub(super) fn previous_end(file: &dyn DiskFile, path: &Path, number: u64) -> Result<u64, LogError> {
     let size = file.size().map_err(LogError::io("get the size of", path))?;
     let mut octets = vec![0; size.min(HEADER_OCTETS) as usize];
@@ -303,7 +305,7 @@ fn u64_at(octets: &[u8], offset: usize) -> u64 {
     u64::from_le_bytes(octets[offset..offset + 8].try_into().expect("eight octets"))
 }
 
-/// What a frame of a scan holds.
+/// Returns the type and the bytes of a frame's record.
 pub(super) fn record<'a>(scan: &'a Scan, frame: &Frame) -> (Kind, &'a [u8]) {
     (frame.kind, &scan.octets[frame.record.clone()])
 }

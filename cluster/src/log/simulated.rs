@@ -1,11 +1,12 @@
-//! A log on a simulated disk: what was written and not synced can be lost, and a sync takes its time.
+//! A Raft log on a simulated disk, where syncs take time and unsynced writes can be lost.
 //!
-//! The log itself is in memory twice: as its node sees it, and as the platters hold it. Between the two lies a queue of writes.
-//! Death of the process loses nothing of it, loss of power all that follows the last completed sync, but for some part that
-//! happened to be written, the last record of which may be torn.
+//! There are two in-memory copies of the log: the one that the node sees, and the durable one. A queue of
+//! pending writes connects them. A process crash loses no writes. A power failure loses the writes after the
+//! last completed sync, except for a random prefix whose last append may be torn.
 //!
-//! Time is the simulation's. A node's turn begins with [`SimulatedDisk::begin_turn`]; what its syncs take adds up to
-//! [`SimulatedDisk::taken`], and the simulation lets nothing of the turn be seen earlier.
+//! Time is virtual. Each simulation step of a node (a turn) begins with [`SimulatedDisk::begin_turn`].
+//! [`SimulatedDisk::taken`] sums the duration of the turn's syncs, and the simulation delays the turn's
+//! outputs by that time.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,7 +25,7 @@ enum Write {
     Append(Vec<Entry>),
     Snapshot(SnapshotMeta, Box<TableImage>),
     Install(SnapshotMeta, Box<TableImage>),
-    /// All before it is on the platters from this moment on.
+    /// All earlier writes are durable from this time on.
     Synced(Duration),
 }
 
@@ -46,7 +47,7 @@ pub struct SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    /// An empty disk, whose log wants a snapshot after so many entries.
+    /// Creates an empty disk whose log requests a snapshot after `snapshot_entries` entries.
     pub fn new(snapshot_entries: usize) -> Self {
         let disk = Self::default();
         {
@@ -61,7 +62,7 @@ impl SimulatedDisk {
         self.platters.lock().expect("nothing panics with the disk locked")
     }
 
-    /// The log as a process finds it that starts now.
+    /// Opens the log as a newly started process would.
     pub fn open(&self) -> SimulatedLog {
         let mut platters = self.platters();
         platters.write_all();
@@ -74,37 +75,38 @@ impl SimulatedDisk {
         }
     }
 
-    /// How long each sync takes from now on.
+    /// Sets the duration of each later sync.
     pub fn set_sync_time(&self, sync_time: Duration) {
         self.platters().sync_time = sync_time;
     }
 
-    /// Makes the disk say that it has synced and not do so: the bug that a simulation must find.
+    /// Makes syncs report success without syncing. The simulation must detect this planted bug.
     pub fn lie(&self) {
         self.platters().lies = true;
     }
 
-    /// A node's turn begins at `now`.
+    /// Starts a simulation step of the node at `now`.
     pub fn begin_turn(&self, now: Duration) {
         let mut platters = self.platters();
         (platters.turn, platters.taken) = (now, Duration::ZERO);
         platters.settle(now);
     }
 
-    /// What the syncs of this turn have taken so far.
+    /// Returns the total duration of the syncs in the current step.
     pub fn taken(&self) -> Duration {
         self.platters().taken
     }
 
-    /// Whether the platters hold an entry at `now`, by itself or in a snapshot.
+    /// Returns whether an entry is durable at `now`, in the log or in a snapshot.
     pub fn holds(&self, now: Duration, index: u64) -> bool {
         let mut platters = self.platters();
         platters.settle(now);
         platters.durable.last_index() >= index
     }
 
-    /// The power fails at `now`. What was not synced is lost, but for a part of it that `chance` names: it is given a
-    /// number of writes and of entries, and says how many of them were still written.
+    /// Simulates a power failure at `now`. Unsynced writes are lost, except for a prefix. `chance` chooses
+    /// the length of that prefix: it is called with the number of pending writes, and then with the number of
+    /// entries in the torn append.
     pub fn lose_power(&self, now: Duration, mut chance: impl FnMut(usize) -> usize) {
         let mut platters = self.platters();
         platters.settle(now);
@@ -114,7 +116,7 @@ impl SimulatedDisk {
         }
         if let Some(Write::Append(entries)) = platters.writes.pop_front() {
             let whole = chance(entries.len());
-            // The store's contract: it fails for what is not there only.
+            // Appending to a `MemoryLog` cannot fail.
             let _ = platters.durable.append(&entries[..whole]);
         }
         platters.writes.clear();
@@ -122,7 +124,7 @@ impl SimulatedDisk {
 }
 
 impl Platters {
-    /// Completes the syncs that are over at `now`.
+    /// Completes the syncs that have finished by `now`.
     fn settle(&mut self, now: Duration) {
         let over = |write: &Write| matches!(write, Write::Synced(at) if *at <= now);
         let count = self.writes.iter().rposition(over).map_or(0, |last| last + 1);
@@ -157,7 +159,7 @@ impl Platters {
     }
 }
 
-/// See the module.
+/// A Raft log that is stored on a [`SimulatedDisk`].
 #[derive(Debug)]
 pub struct SimulatedLog {
     written: MemoryLog,
@@ -268,7 +270,7 @@ mod tests {
 
     const SYNC: Duration = Duration::from_millis(10);
 
-    /// One entry synced, two more written.
+    /// Returns a disk with one synced entry and two unsynced ones.
     fn disk() -> SimulatedDisk {
         let disk = SimulatedDisk::new(1000);
         disk.set_sync_time(SYNC);

@@ -1,7 +1,7 @@
-//! A snapshot in a file of its own: written beside, made durable, then named.
+//! Reads and writes snapshot files. A snapshot is written to a temporary file, synced and then renamed.
 //!
-//! The file begins with magic, version and CRC; then come the frames `Meta`, `Part`..., `End`. A file under its
-//! final name is whole, so whatever is missing in it is damage.
+//! The file begins with magic, version and CRC, followed by the frames `Meta`, `Part`..., `End`. A file with
+//! its final name was written completely, so any missing data is corruption.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,15 +20,16 @@ use crate::table::{RestoreError, TableImage};
 
 const MAGIC: [u8; 8] = *b"HOLDFSNP";
 const HEADER_OCTETS: usize = 16;
-/// Written at once.
+/// Bytes to buffer before each write.
 const BUFFER_OCTETS: usize = 1024 * 1024;
 
-/// The file's final name.
+/// Returns the final path of the snapshot with this index.
 pub(super) fn path(folder: &Path, index: u64) -> PathBuf {
     folder.join(format!("snapshot-{index:020}"))
 }
 
-/// Writes an image under its final name; returns the file's size. Runs in a thread of its own.
+/// Writes a table image as a snapshot file, and returns the file's size. For local snapshots, this runs on a
+/// background thread.
 pub(super) fn write_image(
     disk: &dyn Disk,
     folder: &Path,
@@ -134,7 +135,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A snapshot file that is there.
+/// An existing snapshot file.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotFile {
     pub(super) path: PathBuf,
@@ -143,7 +144,7 @@ pub(super) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Checks the whole file, hands out its parts and returns what it says of itself.
+    /// Validates the whole file, calls `part` for each chunk and returns the snapshot's metadata.
     pub(super) fn read(
         &self,
         disk: &Arc<dyn Disk>,

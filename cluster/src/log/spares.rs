@@ -1,7 +1,7 @@
-//! Preallocated segments held in reserve.
+//! Preallocated log segments, held in reserve for a full disk.
 //!
-//! A new segment is always a spare renamed. When the disk is full no spare can be made, but those that are there
-//! keep the log going while the node refuses new calls.
+//! Every new segment is a renamed spare. On a full disk no new spare can be created, but the existing ones
+//! keep the log writable while the node refuses new calls.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,24 +10,23 @@ use std::sync::Arc;
 use super::disk::Disk;
 use super::error::LogError;
 
-/// The spare segments.
 #[derive(Debug)]
 pub(super) struct Spares {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
-    /// Size of each.
+    /// Size of each spare in bytes.
     octets: u64,
     target: usize,
     files: Vec<PathBuf>,
     next: u64,
-    /// The last attempt to make one found the disk full.
+    /// The last attempt to create a spare failed because the disk was full.
     starved: bool,
 }
 
 impl Spares {
-    /// Takes over the spares of an earlier process and makes what is missing. Half-made ones and those of another
-    /// size go; a spare that is there is kept, since the disk may be full by now. Whatever of a header was written
-    /// to one is written over when it becomes a segment.
+    /// Reuses the spares of an earlier process, because the disk may be full by now, and creates the missing
+    /// ones. Spares that are incomplete or have another size are deleted. A partly written header is
+    /// overwritten when the spare becomes a segment.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         folder: &Path,
@@ -66,7 +65,7 @@ impl Spares {
         self.disk.remove(&path).map_err(LogError::io("remove", &path))
     }
 
-    /// Makes one spare, if one is missing and the disk has room.
+    /// Creates one spare, if one is missing and the disk has space.
     pub(super) fn refill(&mut self) -> Result<(), LogError> {
         if self.files.len() >= self.target {
             self.starved = false;
@@ -86,7 +85,7 @@ impl Spares {
         }
     }
 
-    /// A spare to be renamed.
+    /// Returns the path of a spare, for the caller to rename into a segment.
     pub(super) fn take(&mut self) -> Result<PathBuf, LogError> {
         match self.files.pop() {
             Some(path) => Ok(path),

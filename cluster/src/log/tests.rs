@@ -1,4 +1,4 @@
-//! Kill points, damage, versions, locks and full disks.
+//! Tests of the Raft log on disk: crashes, torn writes, corruption, format versions, locking and snapshots.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -73,7 +73,7 @@ fn copy(from: &Path) -> TempDir {
     to
 }
 
-/// The end of the frames in a segment that was closed in order.
+/// Returns the end offset of the frames in a cleanly closed segment.
 fn end_of(path: &Path) -> u64 {
     let octets = fs::read(path).expect("reads");
     octets
@@ -147,15 +147,15 @@ fn the_log_goes_on_over_many_segments() {
     assert!(segment(folder.path(), 3).exists());
 }
 
-/// The file ends anywhere in the last write, which was not synced: all that was synced is there, the rest is cut
-/// off and said.
+/// Tears the last, unsynced write at every byte. The synced entries survive, and the torn write is discarded
+/// and reported.
 #[test]
 fn a_write_cut_short_anywhere_loses_nothing_synced() {
     let folder = TempDir::new().expect("a folder");
     let mut log = fresh(folder.path());
     append(&mut log, 1..=3);
     drop(log);
-    // As the file was before entry 4, with its frame behind: the marker does not know of it.
+    // Entry 4's frame is appended to a copy from before that entry, so the sync marker does not cover it.
     let before = copy(folder.path());
     let path = segment(before.path(), 1);
     let start = end_of(&path).next_multiple_of(8);
@@ -216,7 +216,7 @@ fn a_torn_write_whose_later_frame_is_whole_is_cut_entirely() {
     );
 }
 
-/// Every octet of every synced frame, in the active segment and in a sealed one.
+/// Corrupts each byte of the active segment's synced frames in turn.
 #[test]
 fn a_flipped_bit_below_the_synced_end_is_refused() {
     let folder = TempDir::new().expect("a folder");
@@ -432,7 +432,8 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
     assert_eq!((indexes(&log), log.term(6)), (vec![6], Some(3)));
 }
 
-/// What a process leaves that is killed between any two calls of the log: nothing is flushed or closed.
+/// Copies the directory while the log is open, to simulate a process killed without flushing or closing
+/// anything.
 #[test]
 fn a_killed_process_leaves_all_it_synced() {
     let folder = TempDir::new().expect("a folder");

@@ -1,8 +1,8 @@
 //! Typed accessors for the stored fields that carry a second meaning.
 //!
-//! The generated row types cannot gain fields, so releases up to table version 11 encoded new state into existing ones.
-//! Those bytes stay as they are, and only this module reads or writes them. New state goes into an
-//! [extension list](crate::extensions).
+//! The generated row types cannot gain fields, so releases up to table version 11 encoded new state into
+//! existing ones. Those bytes stay as they are, and only this module reads or writes them. New state goes
+//! into an [extension list](crate::extensions).
 //!
 //! | Field | Also holds | Accessor |
 //! |---|---|---|
@@ -14,11 +14,11 @@
 //! | `SessionRow.line` | Pseudowires and line rates | `pseudowire`, `ethernet`, `line_rates` |
 //! | `NcpRow.local`, `NcpRow.peer` | MPPE keys | `PppRow::mppe_keys` |
 //! | `NcpRow.request_id` | The cause for which the session is ending | `PppRow::terminate_cause` |
-//! | `NcpRow.protocol` | Marks for MPPE and for switched, Ethernet and ending sessions | `PppRow::network_protocols` |
+//! | `NcpRow.protocol` | Markers: MPPE, switched, Ethernet, ending | `PppRow::network_protocols` |
 //! | `PppRow.opened_ms` | 0 for "never", and therefore 1 for table time 0 | `PppRow::opened` |
 //!
-//! Most accessors return a default for bytes that they cannot decode, so that a damaged row can still be listed, billed
-//! and removed. Call the row's `check_encoding` before serving it.
+//! Most accessors return a default for bytes that they cannot decode, so that a damaged row can still be
+//! listed, billed and removed. Call the row's `check_encoding` before serving it.
 
 mod ppp;
 mod session;

@@ -1,4 +1,5 @@
-//! The overloaded fields of a session's PPP state. Entries of `ncps` other than IPCP and IPV6CP are marks.
+//! Accessors for the overloaded fields of a session's PPP state. Entries of `ncps` other than IPCP and IPV6CP
+//! are markers for other state.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,30 +10,33 @@ use crate::records::{NcpRow, PppRow};
 
 const IPCP: u32 = 0x8021;
 const IPV6CP: u32 = 0x8057;
-/// An open entry: another LNS terminates PPP.
+/// Marker for a switched session, in which another LNS terminates PPP. The entry is open.
 const SWITCHED: u32 = 0;
-/// An open entry with the number of PPP's bridging protocol: an Ethernet pseudowire is up.
+/// Marker for an Ethernet pseudowire that is up. The entry is open, and uses the number of PPP's bridging
+/// protocol.
 const ETHERNET: u32 = 0x8031;
-/// An entry of CCP, never open: `local` and `peer` hold the [`MppeKeys`].
+/// Marker for MPPE: a CCP entry that is never open, and whose `local` and `peer` hold the [`MppeKeys`].
 const MPPE: u32 = 0x80fd;
-/// An entry of LCP, never open: `request_id` holds the Acct-Terminate-Cause.
+/// Marker for a session that is ending: an LCP entry that is never open, and whose `request_id` holds the
+/// Acct-Terminate-Cause.
 const ENDING: u32 = 0xc021;
 
-/// For each direction: the start key (16 bytes), the current key (16) and the number of the next packet (8).
+/// A session's MPPE keys. Each direction has the start key (16 bytes), the current key (16) and the number of
+/// the next packet (8).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct MppeKeys {
-    /// Towards the peer.
+    /// The keys for packets to the peer.
     pub send: [u8; 40],
-    /// From the peer.
+    /// The keys for packets from the peer.
     pub receive: [u8; 40],
 }
 
 /// When a session first opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
-    /// By [`crate::Table::now_ms`].
+    /// The time according to [`crate::Table::now_ms`].
     pub table_ms: u64,
-    /// By [`crate::Table::elapsed_ms`]; 0 before table version 6.
+    /// The time according to [`crate::Table::elapsed_ms`]; 0 before table version 6.
     pub elapsed_ms: u64,
 }
 
@@ -47,7 +51,7 @@ impl PppRow {
         self.ncps.iter().filter(|ncp| ncp.open).count()
     }
 
-    /// The entries of IPCP and IPV6CP, in which every field has its plain meaning.
+    /// Returns the IPCP and IPV6CP entries, which have no overloaded fields.
     pub fn network_protocols(&self) -> impl Iterator<Item = &NcpRow> {
         self.ncps
             .iter()
@@ -98,7 +102,8 @@ impl PppRow {
         self.entry(MPPE).is_some()
     }
 
-    /// `Ok(None)` unless [`Self::has_mppe`]. Invalid keys have no default, because that would mean clear text.
+    /// Returns the MPPE keys, or `None` unless [`Self::has_mppe`]. Invalid keys are an error, because a
+    /// default would mean clear text.
     pub fn mppe_keys(&self) -> Result<Option<MppeKeys>, Undecodable> {
         let Some(entry) = self.entry(MPPE) else {
             return Ok(None);
@@ -122,7 +127,7 @@ impl PppRow {
         });
     }
 
-    /// `None` if the session has never been open.
+    /// Returns when the session first opened, or `None` if it never has.
     pub fn opened(&self) -> Option<Opened> {
         (self.opened_ms > 0).then_some(Opened {
             table_ms: self.opened_ms,
@@ -140,7 +145,7 @@ impl PppRow {
         (self.opened_ms, self.opened_elapsed_ms) = (at.table_ms.max(1), at.elapsed_ms);
     }
 
-    /// How long the session has been open, at this elapsed time of the table.
+    /// Returns how long the session has been open, given the table's current elapsed time.
     pub fn lasted(&self, elapsed_ms: u64) -> Duration {
         let opened_ms = match self.opened_elapsed_ms {
             0 if self.opened_ms == 1 => 0,

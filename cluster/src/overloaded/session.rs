@@ -1,4 +1,4 @@
-//! The entries of a session's `line` that are not AVPs.
+//! Accessors for a session's `line` field, which holds access line AVPs, pseudowire state and line rates.
 
 use holdfast_protocol::v3::Cookie;
 use prost::Message;
@@ -7,11 +7,12 @@ use super::require;
 use crate::extensions::Undecodable;
 use crate::records::{EthernetRow, LineAttribute, LineRatesRow, PppRow, PseudowireRow, SessionRow};
 
-/// The number of the entry of `line` that holds a [`PseudowireRow`]. Attribute types have 16 bits.
+/// The number of the `line` entry that holds a [`PseudowireRow`]. It cannot collide with an AVP, whose type
+/// has 16 bits.
 const PSEUDOWIRE: u32 = 1 << 16;
-/// The same for an [`EthernetRow`].
+/// The number of the `line` entry that holds an [`EthernetRow`].
 const ETHERNET: u32 = PSEUDOWIRE + 1;
-/// The same for a [`LineRatesRow`].
+/// The number of the `line` entry that holds a [`LineRatesRow`].
 const LINE_RATES: u32 = PSEUDOWIRE + 2;
 
 const VLAN_MAX: u32 = 4094;
@@ -42,12 +43,12 @@ impl SessionRow {
         self.set_entry(number.into(), value);
     }
 
-    /// `None` in a tunnel of L2TPv2.
+    /// Returns the L2TPv3 session state, or `None` in an L2TPv2 tunnel.
     pub fn pseudowire(&self) -> Option<PseudowireRow> {
         self.entry(PSEUDOWIRE)
     }
 
-    /// Adds or replaces it.
+    /// Adds or replaces the L2TPv3 session state.
     pub fn set_pseudowire(&mut self, pseudowire: &PseudowireRow) {
         self.set_entry(PSEUDOWIRE, pseudowire.encode_to_vec());
     }
@@ -57,22 +58,22 @@ impl SessionRow {
         self.line.iter().any(|entry| entry.number == ETHERNET)
     }
 
-    /// `None` unless [`Self::is_ethernet`].
+    /// Returns the Ethernet pseudowire state, or `None` unless [`Self::is_ethernet`].
     pub fn ethernet(&self) -> Option<EthernetRow> {
         self.entry(ETHERNET)
     }
 
-    /// Adds or replaces it.
+    /// Adds or replaces the Ethernet pseudowire state.
     pub fn set_ethernet(&mut self, ethernet: &EthernetRow) {
         self.set_entry(ETHERNET, ethernet.encode_to_vec());
     }
 
-    /// The rate limits that follow the speed of the line.
+    /// Returns the rate limits that are derived from the line speed.
     pub fn line_rates(&self) -> LineRatesRow {
         self.entry(LINE_RATES).unwrap_or_default()
     }
 
-    /// Replaces them. A row without any has no entry.
+    /// Replaces the rate limits that are derived from the line speed. An empty value removes the entry.
     pub fn set_line_rates(&mut self, rates: &LineRatesRow) {
         match *rates == LineRatesRow::default() {
             true => self.line.retain(|entry| entry.number != LINE_RATES),
@@ -80,7 +81,7 @@ impl SessionRow {
         }
     }
 
-    /// Fails if an accessor would substitute a default for stored bytes.
+    /// Fails if an overloaded field is invalid, so that its accessor would return a default.
     pub fn check_encoding(&self) -> Result<(), Undecodable> {
         self.line.iter().try_for_each(check_entry)?;
         self.ppp.as_ref().map_or(Ok(()), PppRow::check_encoding)
@@ -91,7 +92,7 @@ impl SessionRow {
         Some(M::decode(entry.value.as_slice()).unwrap_or_default())
     }
 
-    /// Keeps the order of the entries, so that equal contents give equal rows.
+    /// Adds an entry or replaces it in place. Keeping the order makes equal contents give equal rows.
     fn set_entry(&mut self, number: u32, value: Vec<u8>) {
         match self.line.iter_mut().find(|entry| entry.number == number) {
             Some(entry) => entry.value = value,

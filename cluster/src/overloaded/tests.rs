@@ -1,4 +1,4 @@
-//! Pairs each accessor with the bytes of table version 11.
+//! Checks the accessors of overloaded fields against the stored encoding of table version 11.
 
 use super::*;
 use crate::commands::TunnelUpdate;
@@ -121,7 +121,7 @@ fn an_invalid_value_in_a_session_row_is_named() {
         // A cookie of one byte.
         (line(0x1_0000, &[0x22, 3, 0x0a, 1, 7]), "L2TPv3 session state"),
         (line(0x1_0001, &[0xff]), "Ethernet pseudowire"),
-        // VLAN 4096 must not become the whole port.
+        // The invalid VLAN 4096 must not be read as 0, which means the whole port.
         (line(0x1_0001, &[0x18, 0x80, 0x20]), "Ethernet pseudowire"),
         (line(0x1_0002, &[0xff]), "line rates"),
         (line(0x1_0003, &[]), "line attributes"),

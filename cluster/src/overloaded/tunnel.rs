@@ -11,21 +11,21 @@ use crate::extensions::Undecodable;
 use crate::ids::Initiator;
 use crate::records::{ControlRow, TunnelRow};
 
-/// The bits of `protocol_version` and `peer_window` that have their plain meaning.
+/// The bits of `protocol_version` and `peer_window` that are not overloaded.
 const LOWER_HALF: u32 = 0xffff;
 const IPSEC_ROUTED: u32 = 1 << 17;
 
 /// How IPsec protects a tunnel. The stored field is frozen, so there will be no further variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IpsecMode {
-    /// By a transport mode SA of one node.
+    /// A transport-mode SA on one node.
     Transport,
-    /// By a route through an IPsec interface.
+    /// A route through an IPsec interface.
     Routed,
 }
 
 impl TunnelRow {
-    /// The bit of `protocol_version` that says that the tunnel uses IPsec in transport mode.
+    /// The bit of `protocol_version` that marks a tunnel with IPsec in transport mode.
     pub const IPSEC_TRANSPORT: u32 = 1 << 16;
 
     /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
@@ -33,13 +33,13 @@ impl TunnelRow {
         !self.expected_response.is_empty()
     }
 
-    /// `None` unless [`Self::is_v3`].
+    /// Returns the L2TPv3 control state, or `None` unless [`Self::is_v3`].
     pub fn control(&self) -> Option<ControlRow> {
         self.is_v3()
             .then(|| ControlRow::decode(self.expected_response.as_slice()).unwrap_or_default())
     }
 
-    /// `None` makes it a tunnel of L2TPv2.
+    /// Sets the L2TPv3 control state. `None` makes the tunnel L2TPv2.
     pub fn set_control(&mut self, control: Option<ControlRow>) {
         let encoded = control.map(|control| {
             ControlRow {
@@ -56,7 +56,7 @@ impl TunnelRow {
         self.protocol_version = self.protocol_version & !LOWER_HALF | u32::from(version);
     }
 
-    /// The mode in which the tunnel was opened; `None` for clear text.
+    /// Returns the IPsec mode in which the tunnel was opened, or `None` for clear text.
     pub fn ipsec_mode(&self) -> Option<IpsecMode> {
         let has = |bit: u32| self.protocol_version & bit != 0;
         has(Self::IPSEC_TRANSPORT)
@@ -64,7 +64,7 @@ impl TunnelRow {
             .or(has(IPSEC_ROUTED).then_some(IpsecMode::Routed))
     }
 
-    /// Records the mode in a tunnel's first row.
+    /// Records the IPsec mode when the row is created.
     pub fn set_ipsec_mode(&mut self, mode: Option<IpsecMode>) {
         let bit = match mode {
             None => 0,
@@ -84,8 +84,9 @@ impl TunnelRow {
         self.peer_window = self.peer_window & !LOWER_HALF | u32::from(window);
     }
 
-    /// Where messages for the peer go. A dialled peer may answer from another port than the one in `peer` (RFC 2661
-    /// §8.1), and `apply` refuses to change `peer` in such a row.
+    /// Returns the destination of messages to the peer. The peer of an outbound tunnel may answer from a
+    /// different port than the one in `peer` (RFC 2661 §8.1). That port is stored separately, because `apply`
+    /// refuses to change `peer` in such a row.
     pub fn peer_address(&self) -> Option<SocketAddr> {
         let mut peer = self.peer.as_ref()?.to_std()?;
         let port = (self.peer_window >> u16::BITS) as u16;
@@ -95,13 +96,13 @@ impl TunnelRow {
         Some(peer)
     }
 
-    /// The hash of the peer's SCCRQ; `None` if this side has dialled.
+    /// Returns the hash of the peer's SCCRQ, or `None` for an outbound tunnel.
     pub fn request_hash(&self) -> Option<u64> {
         let bytes = self.sccrq_hash.as_slice().try_into().ok()?;
         (self.initiator() == Initiator::Peer).then_some(u64::from_be_bytes(bytes))
     }
 
-    /// Records the hash in the first row of a tunnel that the peer has opened.
+    /// Records the SCCRQ's hash when the row of an inbound tunnel is created.
     pub fn set_request_hash(&mut self, hash: u64) {
         self.sccrq_hash = hash.to_be_bytes().to_vec();
     }
@@ -112,12 +113,12 @@ impl TunnelRow {
         (self.initiator() == Initiator::Local && !text.is_empty()).then_some(text)
     }
 
-    /// Records the endpoint in the first row of a tunnel that this side dials.
+    /// Records the dialled endpoint when the row of an outbound tunnel is created.
     pub fn set_dialled_endpoint(&mut self, endpoint: String) {
         self.sccrq_hash = endpoint.into_bytes();
     }
 
-    /// Fails if an accessor would substitute a default for stored bytes.
+    /// Fails if an overloaded field is invalid, so that its accessor would return a default.
     pub fn check_encoding(&self) -> Result<(), Undecodable> {
         let is_digest = |kind| u8::try_from(kind).ok().and_then(Algorithm::from_wire).is_some();
         let is_valid = |control: ControlRow| control.version == 3 && control.digest.is_none_or(is_digest);
@@ -164,12 +165,13 @@ impl TunnelUpdate {
         self.peer_window = Some(u32::from(other_port.unwrap_or(0)) << u16::BITS | u32::from(window));
     }
 
-    /// Sets what the peer has answered, unless the row [`TunnelRow::is_v3`].
+    /// Sets the host name from the peer's SCCRP. Use this if [`TunnelRow::is_v3`] is false.
     pub fn set_v2_answer(&mut self, host_name: Vec<u8>) {
         self.host_name = Some(host_name);
     }
 
-    /// Sets what the peer has answered, for a row that [`TunnelRow::is_v3`]. Without `control`, it stops being one.
+    /// Sets the values from the peer's SCCRP. Use this if [`TunnelRow::is_v3`] is true. Without `control`,
+    /// the tunnel falls back to L2TPv2.
     pub fn set_v3_answer(&mut self, host_name: Vec<u8>, control: Option<ControlRow>) {
         self.host_name = Some(TunnelAnswer { host_name, control }.encode_to_vec());
     }

@@ -1,11 +1,12 @@
-//! Group commit: what waits to be proposed, and how much of it one log entry takes.
+//! Group commit: queues proposed commands and packs them into log entries.
 //!
-//! Proposed at once when nothing is in flight, gathered while something is: the busier the disk, the larger the
-//! batches. A repetition of a change that still waits adds nothing and is not taken: when so much waits that owners begin to
-//! repeat, repetitions would be most of what waits.
+//! Commands are proposed immediately if no batch is in flight, and accumulate otherwise, so a busier disk
+//! gives larger batches. A resubmission of a change that is still queued is rejected. Otherwise, once a
+//! backlog made owners resubmit, duplicates would fill most of the queue.
 //!
-//! When more waits than one entry takes, urgent commands go ahead: failovers, changes that only acknowledge or send a message such as a
-//! HELLO, and the progress of accounting. They then do not wait behind a storm of calls or hang-ups.
+//! When the queue holds more than one entry's worth, urgent commands go first: failovers, changes that only
+//! acknowledge or send a message such as a HELLO, and accounting progress. They then do not wait behind a
+//! storm of calls or disconnects.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -20,24 +21,24 @@ use crate::limits::{
 use crate::records::TunnelState;
 use crate::table::Table;
 
-/// Why a command was not taken.
+/// Why a command was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Too much waits already; try again after the next verdicts.
+    /// The queue is full. Retry after the next results.
     #[error("too many commands are waiting to be proposed")]
     Full,
-    /// The very change waits already, and will be judged.
+    /// The same change is already queued, and will get a result.
     #[error("the same change is already waiting to be proposed")]
     Repeated,
     /// The command is larger than `limits::COMMAND_OCTETS_MAX`.
     #[error("a command of {octets} bytes is too large")]
     TooLarge {
-        /// Its encoded size.
+        /// The command's encoded size in bytes.
         octets: usize,
     },
 }
 
-/// Commands that wait to be proposed. `T` identifies the receiver of the verdict.
+/// The queue of commands waiting to be proposed. `T` identifies the receiver of each result.
 #[derive(Debug)]
 pub struct Batcher<T>(Queue<T>);
 
@@ -48,19 +49,19 @@ impl<T> Default for Batcher<T> {
 }
 
 impl<T> Batcher<T> {
-    /// Puts a command behind the others, unless it is urgent.
+    /// Queues a command. An urgent command may overtake others.
     pub fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
         self.0.push(token, command.into())
     }
 
-    /// Takes as much from the front as one log entry holds.
+    /// Removes as many commands from the front as fit into one log entry.
     pub fn take(&mut self) -> (Vec<T>, Vec<Command>) {
         let (tokens, commands) = self.0.take();
         let commands = commands.into_iter().map(ExtendedCommand::into_command);
         (tokens, commands.collect())
     }
 
-    /// Puts back in front what `take` returned.
+    /// Returns the commands from `take` to the front of the queue.
     pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
         self.0
             .put_back(tokens, commands.into_iter().map(Into::into).collect());
@@ -71,7 +72,7 @@ impl<T> Batcher<T> {
         self.0.len()
     }
 
-    /// Whether no command waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -83,22 +84,22 @@ pub(super) struct Queue<T> {
     waiting: VecDeque<(T, ExtendedCommand, Size)>,
     octets: usize,
     weight: usize,
-    /// The changes among them, each with whether it is among those [`Self::ahead`].
+    /// The queued tunnel changes, each with whether it is in the urgent part of the queue ([`Self::ahead`]).
     changes: HashMap<ChangeKey, bool>,
     /// The number of commands at the front that an urgent one does not overtake.
     ahead: usize,
-    /// The weight that one log entry takes.
+    /// The maximum total weight of the commands in one log entry.
     pub(super) capacity: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Size {
     octets: usize,
-    /// The work of applying it, in ordinary commands.
+    /// The cost of applying the command. An ordinary command has weight 1.
     weight: usize,
 }
 
-/// Identifies a command that its proposer repeats until it has a verdict.
+/// Identifies a command that its proposer resubmits until it gets a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum ChangeKey {
     Change { tunnel: u32, life: u64, revision: u64 },
@@ -122,12 +123,12 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Puts a command behind the others, unless it is urgent.
+    /// Queues a command. An urgent command may overtake others.
     pub(super) fn push(&mut self, token: T, command: ExtendedCommand) -> Result<(), ProposeError> {
         self.push_weighted(token, command, 1)
     }
 
-    /// The same for a command that takes the place of `weight` commands in a log entry.
+    /// Queues a command that uses as much of a log entry's capacity as `weight` ordinary commands.
     pub(super) fn push_weighted(
         &mut self,
         token: T,
@@ -159,11 +160,12 @@ impl<T> Queue<T> {
         Ok(())
     }
 
-    /// A change never overtakes an earlier change of its tunnel.
+    /// Returns whether a command may overtake others. A change never overtakes an earlier change of its
+    /// tunnel.
     fn is_urgent(&self, command: &ExtendedCommand) -> bool {
         match &command.kind {
             Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
-            // They concern only records that the table already has.
+            // These commands affect only accounting records that are already in the table.
             Some(Kind::Acknowledge(_) | Kind::Finalize(_) | Kind::FinalizeBackdated(_)) => true,
             Some(Kind::ChangeTunnel(change)) => {
                 let earlier = ChangeKey::Change {
@@ -179,17 +181,16 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Takes as much from the front as one log entry holds.
+    /// Removes as many commands from the front as fit into one log entry.
     pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
         self.take_first(self.waiting.len())
     }
 
-    /// The same, but only of the commands that have gone ahead.
+    /// Removes as many commands from the urgent part of the queue as fit into one log entry.
     pub(super) fn take_urgent(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
         self.take_first(self.ahead)
     }
 
-    /// Whether any command has gone ahead.
     pub(super) fn has_urgent(&self) -> bool {
         self.ahead > 0
     }
@@ -214,7 +215,8 @@ impl<T> Queue<T> {
         while commands.len() < most
             && let Some((token, command, size)) = self.waiting.pop_front()
         {
-            // The last command may exceed the weight, so that urgent commands cannot hold up a heavy one for ever.
+            // The last command may exceed the weight limit, so that urgent commands cannot starve a heavy
+            // one.
             let fits = size.octets <= room && weight < self.capacity;
             if !fits && !commands.is_empty() {
                 self.waiting.push_front((token, command, size));
@@ -234,7 +236,7 @@ impl<T> Queue<T> {
         (tokens, commands)
     }
 
-    /// Puts back in front what `take` gave.
+    /// Returns the commands from `take` to the front of the queue.
     pub(super) fn put_back(&mut self, tokens: Vec<T>, commands: Vec<ExtendedCommand>) {
         self.ahead += commands.len();
         for (token, command) in tokens.into_iter().zip(commands).rev() {
@@ -247,18 +249,16 @@ impl<T> Queue<T> {
         }
     }
 
-    /// How many wait.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 }
 
-/// The work of applying a command, in ordinary commands.
+/// Estimates the cost of applying a command. An ordinary command has weight 1.
 pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
     1 + match &command.kind {
         Some(Kind::ChangeTunnel(change)) => sessions_closed(table, change).unwrap_or(0),

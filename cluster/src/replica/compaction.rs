@@ -1,6 +1,8 @@
-//! Compaction on request, for erasing personal data: afterwards no file of the log holds anything that the table no longer has.
+//! Log compaction on request, to erase personal data. Afterwards, the log's files contain only data that is
+//! still in the table.
 //!
-//! An ordinary snapshot is not enough. It leaves the active segment in place, and a quiet node needs days to fill one.
+//! An ordinary snapshot is not enough. It leaves the active segment in place, and a quiet node needs days to
+//! fill one.
 
 use std::time::Duration;
 
@@ -9,13 +11,14 @@ use super::{Replica, ReplicaError};
 /// Ticks before a snapshot that failed is tried again: 10 s.
 const RETRY_TICKS: u32 = 1_000;
 
-/// How far a requested compaction is.
+/// The progress of a requested compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Compaction {
     #[default]
     Idle,
     Requested,
-    /// The segments that have to go hold entries up to `through`. The snapshot is not started before `wait` more ticks.
+    /// The segments to delete hold entries up to `through`. The snapshot starts after at least `wait` more
+    /// ticks.
     Sealed {
         through: u64,
         wait: u32,
@@ -32,7 +35,7 @@ impl Compaction {
         }
     }
 
-    /// The log has reported the result of a snapshot.
+    /// Handles the result of a snapshot.
     pub(super) fn snapshot_ended(&mut self, is_written: bool) {
         if let Self::Writing { through } = *self {
             *self = match is_written {
@@ -47,17 +50,19 @@ impl Compaction {
 }
 
 impl Replica {
-    /// Starts to replace this node's log and snapshot with a new snapshot. It completes over the following calls of [`Self::advance`], and waits
-    /// while the disk is full or the group has no quorum.
+    /// Starts to replace this node's log and snapshot with a new snapshot. The compaction completes over the
+    /// following calls of [`Self::advance`], and waits while the disk is full or there is no quorum.
     ///
-    /// The table remembers who last had each free address. First this node's copy drops the names for which `erases(name, time since the
-    /// release)` is true. Names that still decide who may have an address are kept, so members need not erase the same ones.
+    /// The table stores the last user of each free address. This node first drops the names for which
+    /// `erases(name, time since the release)` is true from its own copy. Names that still affect address
+    /// assignment are kept, so members need not erase the same ones.
     pub fn compact(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
         self.table.erase_last_users(erases);
         self.compaction = Compaction::Requested;
     }
 
-    /// Makes the commit index durable, so that a restart does not report the effects of applied entries again. Returns whether that succeeded.
+    /// Makes the commit index durable, so that a restart does not report the effects of applied entries
+    /// again. Returns whether that succeeded.
     pub fn sync_log(&mut self) -> bool {
         if self.sync_error.is_none() {
             // A new commit index is written only with the next append.
@@ -84,14 +89,15 @@ impl Replica {
                 let through = log.seal()?;
                 self.compaction = Compaction::Sealed { through, wait: 0 };
             }
-            // A snapshot is named after its index, so the new one needs a later index than the old one. The leader's next tick brings it.
+            // A snapshot file is named after its index, so the new one needs a higher index than the old one.
+            // The leader's next tick provides that.
             Compaction::Sealed { through, wait: 0 }
                 if applied >= through && applied > log.snapshot().index =>
             {
                 self.consensus.begin_snapshot(self.table.image())?;
                 self.compaction = Compaction::Writing { through };
             }
-            // A snapshot from the leader has overtaken ours, and has replaced the whole log.
+            // A snapshot from the leader has superseded the local one, and has replaced the whole log.
             Compaction::Writing { through } if log.snapshot().index >= through => {
                 self.compaction = Compaction::Idle
             }

@@ -1,6 +1,6 @@
-//! What the replica asks of consensus.
+//! The interface between the replica and the consensus algorithm.
 //!
-//! A trait of our own stands before the `raft` crate, which is slowly maintained.
+//! The trait isolates the `raft` crate, which is not very actively maintained.
 
 use std::fmt::Debug;
 
@@ -11,40 +11,40 @@ use crate::ids::NodeId;
 use crate::log::LogStore;
 use crate::table::{Table, TableImage};
 
-/// Something that is decided.
+/// A committed item for the replica to apply.
 #[derive(Debug)]
 pub enum Committed {
-    /// A log entry. Without data it is consensus' own affair.
+    /// A log entry. One without data is internal to Raft.
     Entry {
-        /// Its index.
+        /// The entry's log index.
         index: u64,
-        /// What was proposed.
+        /// The proposed data.
         data: Vec<u8>,
     },
-    /// The leader sent the whole table; what follows builds on it.
+    /// A snapshot from the leader, which replaces the table. Later entries apply to it.
     Table(Box<Table>),
-    /// The group has these members from here on.
+    /// The membership from this point in the log on.
     Members(Members),
 }
 
-/// Who leads.
+/// The current Raft term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// Counts the elections.
+    /// The Raft term, which increases with each election.
     pub term: u64,
-    /// `None` while nobody leads, as far as is known here.
+    /// `None` if no leader is known on this node.
     pub leader: Option<NodeId>,
-    /// Whether it is this node.
+    /// Whether this node is the leader.
     pub is_self: bool,
 }
 
-/// Carries messages to other members. They may be lost, doubled and overtake each other.
+/// Sends messages to other members. Messages may be lost, duplicated or reordered.
 pub trait Transport: Debug + Send {
     /// Sends a message to a member, without waiting.
     fn send(&mut self, to: NodeId, message: Vec<u8>);
 }
 
-/// For a group of one.
+/// A transport that discards all messages, for a standalone node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoTransport;
 
@@ -52,68 +52,73 @@ impl Transport for NoTransport {
     fn send(&mut self, _to: NodeId, _message: Vec<u8>) {}
 }
 
-/// A group of nodes that agrees on one order of entries.
+/// A consensus algorithm, through which the members agree on the order of log entries.
 pub trait Consensus: Debug + Send {
-    /// 10 ms have passed.
+    /// Advances the timers by one tick of 10 ms.
     fn tick(&mut self);
 
-    /// Whether `propose` would take an entry: somebody leads, and leadership is not being passed on from here.
+    /// Returns whether `propose` would accept an entry: there is a leader, and this node is not transferring
+    /// the leadership.
     fn can_propose(&self) -> bool;
 
-    /// Proposes an entry, here or by way of the leader. `false`: it was not taken.
+    /// Proposes an entry, forwarding it to the leader if necessary. Returns `false` if it was rejected.
     fn propose(&mut self, data: Vec<u8>) -> bool;
 
-    /// Takes a message from another member. One that makes no sense, or that comes from a node that is gone, is dropped and counted.
+    /// Handles a message from another member. Invalid messages, and those from removed nodes, are dropped and
+    /// counted.
     fn receive(&mut self, message: &[u8]) -> Result<(), ReplicaError>;
 
-    /// Makes durable what must be, sends what is due, and appends what has been decided.
+    /// Persists new state, sends pending messages, and appends newly committed items to `committed`.
     fn advance(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError>;
 
-    /// Who leads.
+    /// Returns the current term and leader.
     fn leadership(&self) -> Leadership;
 
-    /// The members as of the last entry handed out.
+    /// Returns the members as of the last entry that `advance` returned.
     fn members(&self) -> Members;
 
-    /// Which cluster this node belongs to.
+    /// Returns the cluster generation that this node belongs to.
     fn lineage(&self) -> Lineage;
 
-    /// Proposes other members.
+    /// Proposes a membership change.
     fn propose_members(&mut self, changes: &[MemberChange]) -> Result<(), MembersError>;
 
-    /// Passes leadership on.
+    /// Starts a leadership transfer.
     fn transfer_leadership(&mut self, to: NodeId) -> Result<(), TransferError>;
 
-    /// How far the members are, by id. Empty unless this node leads.
+    /// Returns each member's replication progress, sorted by ID. Empty unless this node is the leader.
     fn progress(&self) -> Vec<Progress>;
 
-    /// The last entry known to be decided.
+    /// Returns the local commit index.
     fn commit_index(&self) -> u64;
 
-    /// What was decided in the group when this process first heard of a leader; `None` while it does not know.
+    /// Returns the cluster's commit index when this process first reached a leader, or `None` if that is not
+    /// known yet.
     fn caught_up_at(&self) -> Option<u64>;
 
-    /// The version of commands that every member knows. `None` where this node does not lead or has not heard all.
+    /// Returns the newest table version that all members support. `None` if this node is not the leader, or a
+    /// member has not reported its version.
     fn common_version(&self) -> Option<u32>;
 
-    /// Something sent to a member did not arrive.
+    /// Reports that a message to a member was not delivered.
     fn report_unreachable(&mut self, id: NodeId);
 
     /// Messages dropped by `receive`.
     fn messages_dropped(&self) -> u64;
 
-    /// Whether a member needs the whole table, as it is after everything that `advance` has handed out.
+    /// Returns whether a member needs a snapshot. The snapshot must include every entry that `advance` has
+    /// returned.
     fn wants_image(&self) -> bool;
 
-    /// The table for such a member.
+    /// Supplies the snapshot that `wants_image` has requested.
     fn offer_image(&mut self, image: TableImage);
 
-    /// Begins a snapshot of a table that contains everything `advance` has handed out.
+    /// Starts to write a local snapshot. `image` must include every entry that `advance` has returned.
     fn begin_snapshot(&mut self, image: TableImage) -> Result<(), ReplicaError>;
 
-    /// The log beneath.
+    /// Returns the log store.
     fn log(&self) -> &dyn LogStore;
 
-    /// The log beneath, for its idle work.
+    /// Returns the log store, for maintenance.
     fn log_mut(&mut self) -> &mut dyn LogStore;
 }

@@ -1,4 +1,4 @@
-//! Three and five members in one process: the path that a single node goes too, over a network that has faults.
+//! Tests of replication with three and five members in one process, over a faulty network.
 
 use super::test_net::Net;
 use super::{MemberChange, Members, MembersError, TransferError};
@@ -15,7 +15,7 @@ fn voters(ids: &[u64]) -> Members {
     }
 }
 
-/// Proposes as an owner does: again, until it is accepted.
+/// Resubmits a command until it is accepted, as a tunnel's owner does.
 fn insist(net: &mut Net, node: u64, token: u64, command: impl Into<crate::commands::Command>) {
     let command = command.into();
     for _ in 0..100 {
@@ -30,7 +30,7 @@ fn insist(net: &mut Net, node: u64, token: u64, command: impl Into<crate::comman
     panic!("not accepted within 10 s: {command:?}");
 }
 
-/// Node `owner` takes all groups and creates tunnels, some of which outgrow the log so that a snapshot is due.
+/// Makes `owner` take all groups and create tunnels. Enough tunnels trigger a snapshot.
 fn fill(net: &mut Net, owner: u64, tunnels: std::ops::Range<u16>) {
     insist(net, owner, u64::from(tunnels.start), take(0..256, owner, 1));
     for id in tunnels {
@@ -83,7 +83,7 @@ fn changes_that_die_with_the_leader_are_repeated_in_their_order() {
     net.elect();
     fill(&mut net, 3, 1..2);
     net.kill(1);
-    // Some go to the dead leader, and the last ones still wait at the election.
+    // Some changes are sent to the dead leader, and the last ones are still queued at the election.
     for revision in 2..=40 {
         let change = ChangeTunnel {
             tunnel_id: 1,
@@ -178,7 +178,7 @@ fn a_large_table_goes_in_many_parts() {
         net.largest = 0;
         net.start(3, &[1, 2, 3]);
         net.run(50);
-        // In the middle of it both ends are cut off for longer than the sender waits, and begin again.
+        // A partition longer than the sender's timeout interrupts the transfer, which then restarts.
         net.cut.insert(3);
         net.run(2_500);
         assert!(!net.got_the_whole_table(3));
@@ -243,7 +243,7 @@ fn a_proposal_whose_leader_is_gone_is_given_up_and_the_next_goes_through() {
 fn a_verdict_that_comes_late_is_given() {
     let mut net = Net::new(1, &[1, 2, 3]);
     net.elect();
-    // A round trip takes longer than the patience with a batch.
+    // The round trip takes longer than the batch timeout.
     net.cut.extend([2, 3]);
     net.node(1).propose(5, take(0..256, 1, 1).into()).expect("room");
     net.run(150);
@@ -258,7 +258,7 @@ fn a_learner_is_filled_and_then_promoted() {
         (net.lost, net.delay_ms) = (5, 60);
         net.elect();
         fill(&mut net, 2, 0x0301..0x0341);
-        // The fourth begins with nothing, and is told of no members.
+        // Node 4 starts with an empty log and no configured members.
         net.start(4, &[]);
         assert_eq!(net.node(4).members(), Members::default());
         let leader = net.until_leader_of(&[1, 2, 3]);
@@ -305,7 +305,7 @@ fn three_grow_to_five_and_shrink_again() {
             .propose_members(&[Voter(NodeId::new(4)), Voter(NodeId::new(5))])
             .expect("leads");
         net.until("five voters", |net| net.all_have(&voters(&[1, 2, 3, 4, 5])));
-        // With five two may be gone.
+        // Five voters tolerate two failures.
         net.cut.extend([1, 2]);
         let leader = net.elect();
         assert!(leader > 2);
@@ -357,7 +357,7 @@ fn an_exchange_is_completed_by_whoever_leads() {
                 MemberChange::Remove(NodeId::new(2)),
             ])
             .expect("leads");
-        // The leader dies at another moment of it each time.
+        // Each seed kills the leader at a different point of the change.
         net.run(seed % 20);
         net.kill(1);
         net.run(2_000);
@@ -377,7 +377,7 @@ fn a_leader_that_is_being_removed_steps_down() {
         net.elect();
         net.node(1).transfer_leadership(NodeId::new(2)).expect("a voter");
         net.until("the other leads", |net| net.leader() == Some(2));
-        // A new leader changes members only when its term has begun.
+        // A new leader can change the membership only after its term's first entry is committed.
         net.run(100);
         for id in [4, 5] {
             net.start(id, &[]);
@@ -389,7 +389,7 @@ fn a_leader_that_is_being_removed_steps_down() {
                 MemberChange::Remove(NodeId::new(1)),
             ])
             .expect("leads");
-        // So the one that leaves may lead while it does.
+        // This can make node 1 the leader while it is being removed.
         let _ = net.node(2).transfer_leadership(NodeId::new(1));
         net.run(3_000);
         insist(&mut net, 3, 7, take([9], 3, 1));
@@ -421,7 +421,7 @@ fn leadership_is_passed_on_and_nothing_is_lost_meanwhile() {
 
 #[test]
 fn a_witness_may_lead_and_passes_leadership_on() {
-    // To consensus a witness is a voter like the others; it only never registers as an owner.
+    // For Raft, a witness is an ordinary voter. It just never owns groups.
     let mut net = Net::new(1, &[1, 2, 3]);
     net.elect();
     fill(&mut net, 2, 0x0301..0x0305);

@@ -1,27 +1,30 @@
-//! Which cluster a node belongs to: one that was recovered without the majority of its members is another one than before.
+//! Cluster generations, which separate a recovered cluster from the members that it has lost.
 //!
-//! Nothing can stop a lost majority that comes back from electing a leader of its own. But whoever of it meets a member of
-//! the later generation learns that it is superseded, and ends; and nobody takes a message of another generation.
+//! Recovery without a quorum starts a new generation. Nothing can prevent the lost majority from coming back
+//! and electing its own leader. However, any of those nodes exits as soon as it contacts a member of the
+//! newer generation, and all nodes drop messages from other generations.
 
 use prost::Message;
 
 use crate::log::{LogError, LogStore};
 use crate::snapshot::TableSnapshot;
 
-/// What a node says of the cluster that it belongs to.
+/// The cluster generation that a node belongs to, as reported in its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// As in [`crate::Table::generation`]. The higher one counts.
+    /// See [`crate::Table::generation`]. A higher generation supersedes a lower one.
     pub generation: u64,
-    /// The log is empty, and is to be filled by the cluster that adds the node: it goes with any.
+    /// The node's log is empty and waits for a cluster to add the node, so it is compatible with any
+    /// generation.
     pub fresh: bool,
 }
 
 impl Lineage {
-    /// Of a log, before a replica is opened over it. `joins`: an empty one does not begin a cluster.
+    /// Reads the generation from a log, before a replica is opened on it. `joins` means that a node with an
+    /// empty log joins a cluster instead of creating one.
     pub fn of(log: &dyn LogStore, joins: bool) -> Result<Self, LogError> {
         let mut generation = 0;
-        // The first part of a table is the head, which alone says it.
+        // Only the snapshot's first chunk contains the generation.
         log.read_snapshot(&mut |part| {
             generation = generation.max(TableSnapshot::decode(part)?.generation);
             Ok(())
@@ -32,18 +35,18 @@ impl Lineage {
         })
     }
 
-    /// Whether two nodes belong to one cluster, as far as either can tell.
+    /// Returns whether the two nodes can belong to the same cluster.
     pub fn goes_with(self, other: Self) -> bool {
         self.fresh || other.fresh || self.generation == other.generation
     }
 
-    /// Whether this node's cluster was recovered, without it, into that of the other.
+    /// Returns whether `other` belongs to a newer generation, which was recovered without this node.
     pub fn is_superseded_by(self, other: Self) -> bool {
         !self.goes_with(other) && self.generation < other.generation
     }
 }
 
-/// Whether a log holds nothing, not even who the first members are.
+/// Returns whether a log has neither entries nor initial members.
 pub fn is_fresh(log: &dyn LogStore) -> bool {
     log.last_index() == 0 && log.snapshot().members.voters.is_empty()
 }

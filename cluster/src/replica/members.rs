@@ -1,7 +1,8 @@
-//! Who belongs to the group, and how that changes.
+//! Raft membership, and validation of membership changes.
 //!
-//! More than one change at once goes by way of a joint configuration (Raft thesis §4.3), in which both the old and
-//! the new voters must agree; it is left by itself. The leader cannot remove itself: it passes leadership on first.
+//! Several changes at once use a joint configuration (Raft thesis §4.3), which needs majorities of both the
+//! old and the new voters. Raft leaves that configuration automatically. The leader cannot remove itself: it
+//! must transfer the leadership first.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +11,14 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 
-/// The members of a group, each list in order.
+/// The members of the cluster. Each list is sorted by ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Who votes.
+    /// The voting members.
     pub voters: Vec<NodeId>,
-    /// Who has the whole table but no vote.
+    /// The members that replicate the table but do not vote.
     pub learners: Vec<NodeId>,
-    /// While members are being exchanged: who voted before, and still must agree.
+    /// During a joint configuration: the previous voters, whose majority is still needed.
     pub outgoing: Vec<NodeId>,
 }
 
@@ -35,12 +36,12 @@ impl Members {
         }
     }
 
-    /// Whether the node belongs to the group in any way.
+    /// Returns whether the node is a member in any role.
     pub fn contains(&self, id: NodeId) -> bool {
         self.lists().any(|ids| ids.contains(&id))
     }
 
-    /// Whoever belongs to the group in any way.
+    /// Returns all members, in any role.
     pub fn all(&self) -> BTreeSet<NodeId> {
         self.lists().flatten().copied().collect()
     }
@@ -49,12 +50,13 @@ impl Members {
         [&self.voters, &self.learners, &self.outgoing].into_iter()
     }
 
-    /// Whether an exchange of members is under way.
+    /// Returns whether a joint-consensus membership change is in progress.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether these are enough to decide: more than half of the voters, and of those before an exchange that is under way.
+    /// Returns whether `nodes` contains a majority of the voters and, in a joint configuration, also of the
+    /// previous voters.
     pub fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let majority = |voters: &Vec<NodeId>| {
             let there = voters.iter().filter(|voter| nodes.contains(voter)).count();
@@ -63,7 +65,7 @@ impl Members {
         majority(&self.voters) && majority(&self.outgoing)
     }
 
-    /// How many voters have a lower id. Elections are staggered by it.
+    /// Returns the number of voters with a lower ID. Election timeouts are staggered by this rank.
     pub(super) fn rank(&self, id: NodeId) -> usize {
         let all = self.voters.iter().chain(&self.outgoing);
         let mut lower: Vec<NodeId> = all.copied().filter(|voter| *voter < id).collect();
@@ -73,44 +75,44 @@ impl Members {
     }
 }
 
-/// One change of the members.
+/// A membership change for one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Becomes a voter: a learner, or a node that is new.
+    /// Promote a learner, or add a new node as a voter.
     Voter(NodeId),
-    /// Becomes a learner: a voter, or a node that is new.
+    /// Demote a voter, or add a new node as a learner.
     Learner(NodeId),
-    /// Leaves the group.
+    /// Remove the node from the cluster.
     Remove(NodeId),
 }
 
-/// Why the members cannot be changed so.
+/// Why a membership change was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
-    /// Only the leader changes members.
+    /// Only the leader can change the membership.
     #[error("this node is not the leader; the leader is {}", named(.leader))]
     NotLeader {
-        /// Who does, as far as is known here.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// Another change is under way, or leadership is being passed on.
+    /// Another membership change or a leadership transfer is in progress.
     #[error("another membership change or leadership transfer is in progress")]
     Busy,
     /// The leader would no longer vote.
     #[error("the leader cannot remove itself; leadership must be transferred first")]
     LeaderLeaves,
-    /// Nobody would vote, a node has no id, or one is named twice.
+    /// The change leaves no voter, or has a node ID that is 0 or duplicated.
     #[error("the change would leave no voting member, or has an invalid or duplicate node ID")]
     Senseless,
-    /// More than `limits::MEMBERS_MAX`.
+    /// The cluster would have more than `limits::MEMBERS_MAX` members.
     #[error("a cluster can have at most {MEMBERS_MAX} members")]
     TooMany,
-    /// It is so already.
+    /// The cluster already has this membership.
     #[error("the cluster already has this membership")]
     Unchanged,
 }
 
-/// Works out the entry that changes the members, if it makes sense for a group that `leader` leads.
+/// Validates membership changes and builds the Raft entry for them.
 pub(super) fn plan(
     members: &Members,
     leader: NodeId,
@@ -156,30 +158,30 @@ pub(super) fn plan(
     }
 }
 
-/// Why leadership cannot be passed on so.
+/// Why a leadership transfer was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Only the leader can.
+    /// Only the leader can transfer the leadership.
     #[error("this node is not the leader; the leader is {}", named(.leader))]
     NotLeader {
-        /// Who does, as far as is known here.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The target has no vote, or will soon have none.
+    /// The target is not a voter, or is being removed as one.
     #[error("node {0} is not a voting member")]
     NoVoter(NodeId),
 }
 
-/// How far a member is, as its leader knows it.
+/// A member's replication progress, as tracked by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The member.
     pub id: NodeId,
-    /// The log is the same up to here.
+    /// The member's log matches the leader's up to this index.
     pub matched: u64,
-    /// It was heard within the last election time or two.
+    /// The member has responded within the last one or two election timeouts.
     pub recently_active: bool,
-    /// It is being sent the whole table.
+    /// The member is receiving a snapshot.
     pub snapshotting: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The driver of the session table: proposals in, verdicts and effects out, in order.
+//! Replicates the session table with Raft: takes proposed commands, and returns their results and effects in
+//! order.
 //!
 //! ```text
 //!  propose --> Batcher --> Consensus --> log (fdatasync) --> Table::apply --> Output
@@ -6,15 +7,17 @@
 //!                        peers, by Transport
 //! ```
 //!
-//! One thread owns a [`Replica`]. It takes what proposals there are, calls [`Replica::advance`], which returns when
-//! they are durable and judged, and hands the outputs out. A single node is a group of one and goes the same way.
+//! One thread owns a [`Replica`]. The thread queues the available proposals, calls [`Replica::advance`] to
+//! persist them and apply what is committed, and then dispatches the outputs. A standalone node is a cluster
+//! of one and uses the same code path.
 //!
-//! A thread that must not pause for long calls [`Replica::exchange`] and [`Replica::apply_next`] instead, and so keeps Raft running while
-//! committed entries wait to be applied.
+//! A thread that must not pause for long calls [`Replica::exchange`] and [`Replica::apply_next`] instead, and
+//! so keeps Raft running while committed entries wait to be applied.
 //!
-//! A proposal can vanish (its leader died, or a message was lost). After `limits::BATCH_PATIENCE_TICKS` the next batch
-//! goes out; a verdict that comes late is still given. When it is no longer waited for, [`Output::Unanswered`] says
-//! so. The proposer must then resubmit it. Only after an election does the replica repeat the changes of tunnels by itself.
+//! A proposal can be lost if the leader dies or a message is dropped. After `limits::BATCH_PATIENCE_TICKS`,
+//! the replica sends the next batch, but still delivers a late result. When it stops waiting, it emits
+//! [`Output::Unanswered`], and the proposer must resubmit the command. The replica resubmits tunnel changes
+//! automatically only after an election.
 
 mod batcher;
 mod compaction;
@@ -70,20 +73,21 @@ use crate::log::{LogError, LogSizes, LogStore, Recovery};
 use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
 use crate::timers::Timers;
 
-/// Who this replica is.
+/// The identity and initial membership of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
-    /// This node; not 0.
+    /// This node's ID. Must not be 0.
     pub node_id: NodeId,
-    /// The first members of the group, this node among them; none: the node joins a group that exists, which has to add
-    /// it. Read only when the log is new; see [`Replica::members`] for what the log says.
+    /// The initial members, including this node. If empty, the node waits for an existing cluster to add it.
+    /// Used only when the log is new; [`Replica::members`] returns the stored membership.
     pub members: Vec<NodeId>,
-    /// A number that no earlier process of this node used: it tells our batches from those of our past.
+    /// A number that no earlier process of this node has used. It distinguishes this process's batches from
+    /// theirs.
     pub boot: u64,
 }
 
 impl ReplicaConfig {
-    /// A group of one.
+    /// Returns the configuration of a standalone node.
     pub fn single(node_id: NodeId, boot: u64) -> Self {
         Self {
             node_id,
@@ -93,50 +97,51 @@ impl ReplicaConfig {
     }
 }
 
-/// What the replica has to say, in order. The effects of a batch precede its verdicts.
+/// An event from the replica. Events are ordered, and a batch's effects precede its results.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// The answer to a proposal.
+    /// The result of a proposal.
     Verdict {
-        /// As given to `propose`.
+        /// The token that was passed to `propose`.
         token: u64,
-        /// What became of it.
+        /// Whether the table accepted the command.
         verdict: Verdict,
     },
-    /// Nobody knows whether the proposal will be judged; its verdict is no longer waited for.
+    /// The replica has stopped waiting for the proposal's result. The command may or may not be applied.
     Unanswered {
-        /// As given to `propose`.
+        /// The token that was passed to `propose`.
         token: u64,
     },
     /// The table changed.
     Effect(Effect),
-    /// The group has other members now. An exchange of several ends with the second of these.
+    /// The membership changed. A change of several members emits this twice, and is complete with the second
+    /// event.
     Members(Members),
-    /// A snapshot was written up to this index, and the log in front of it dropped.
+    /// A snapshot was written, and the log entries that it covers were deleted.
     SnapshotTaken {
-        /// The last index in it.
+        /// The last log index in the snapshot.
         index: u64,
     },
-    /// No snapshot could be written; the log goes on without.
+    /// Writing a snapshot failed. The log remains usable.
     SnapshotFailed {
-        /// Why.
+        /// The error message.
         reason: String,
     },
 }
 
-/// An error of the replica. All are final: the process has to end and start again.
+/// An error of the replica. All are fatal: the process must restart.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaError {
     /// The log failed.
     #[error(transparent)]
     Log(LogError),
-    /// Raft found its own rules broken.
+    /// The `raft` crate reported an error, such as a violated invariant.
     #[error("raft: {0}")]
     Raft(#[from] raft::Error),
-    /// A snapshot is no table.
+    /// A snapshot does not contain a valid table.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// The leader knows that this node had entries which its log does not hold.
+    /// The local log lacks entries that this node has acknowledged to the leader.
     #[error(
         "the log ends at entry {last}, but this node acknowledged entry {acknowledged}: its disk was lost or \
          restored from an older copy. The node cannot rejoin under this ID; remove it with \"holdfast \
@@ -144,42 +149,42 @@ pub enum ReplicaError {
          ID and [cluster] join = true"
     )]
     EntriesLost {
-        /// The last entry of the log.
+        /// The last index in the local log.
         last: u64,
-        /// What the leader has.
+        /// The index that this node has acknowledged, according to the leader.
         acknowledged: u64,
     },
-    /// Another member belongs to the cluster as it was recovered without this node.
+    /// The cluster was recovered without this node, so the node's data is obsolete.
     #[error(
         "node {by} reports that the cluster was recovered without this node, so this node's data is obsolete \
          and the node must not keep running. With [cluster] join = true or automatic = true, its next start \
          moves the data aside; with join, then run \"holdfast cluster add\" on node {by}"
     )]
     Superseded {
-        /// Who says so.
+        /// The member that reported the newer cluster generation.
         by: NodeId,
     },
     /// A committed entry cannot be decoded.
     #[error("cannot decode log entry {index}: {error}")]
     Entry {
-        /// The entry.
+        /// The entry's log index.
         index: u64,
-        /// Why.
+        /// The decoding error.
         error: prost::DecodeError,
     },
-    /// A committed entry was proposed by a newer program.
+    /// A committed entry needs a newer table version than this binary supports.
     #[error(
         "the cluster uses version {found} of the session table (log entry {index}), but this Holdfast \
          supports versions up to {COMMAND_VERSION}; upgrade this node to a release that supports version \
          {found}"
     )]
     NewerCommands {
-        /// The entry.
+        /// The entry's log index.
         index: u64,
-        /// Its version.
+        /// The table version that the entry needs.
         found: u32,
     },
-    /// A snapshot was asked for an index that the log no longer has.
+    /// A snapshot was requested at an index that the log no longer has.
     #[error("the Raft log has no term for snapshot index {index}")]
     SnapshotBehindLog {
         /// The index.
@@ -187,15 +192,15 @@ pub enum ReplicaError {
     },
 }
 
-/// One node's copy of the session table, with consensus and log beneath it.
+/// One node's copy of the session table, together with its Raft state and log.
 #[derive(Debug)]
 pub struct Replica {
     config: ReplicaConfig,
     table: Table,
     consensus: Box<dyn Consensus>,
-    /// Commands without a token are the replica's own.
+    /// Commands waiting to be proposed. Those without a token come from the replica itself.
     batcher: Queue<Option<u64>>,
-    /// Oldest first. Only the newest may still hold up the next.
+    /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
     unjudged: VecDeque<InFlight>,
     sequence: u64,
     /// Committed, and not applied yet.
@@ -212,13 +217,14 @@ pub struct Replica {
     ticks: u32,
     compaction: Compaction,
     ceiling: VersionCeiling,
-    /// From [`Self::sync_log`]; the next [`Self::exchange`] returns it.
+    /// An error from [`Self::sync_log`], which the next [`Self::exchange`] returns.
     sync_error: Option<LogError>,
 }
 
-/// Who a message says it is from, whatever else it says; `None` if it is none. Who knows whence it came compares.
+/// Returns the sender that a message claims, without decoding the rest, or `None` if it is malformed. The
+/// transport should compare this with the actual sender.
 pub fn sender(message: &[u8]) -> Option<NodeId> {
-    /// An `Envelope` of peer.proto without what is long.
+    /// The `from` field of an `Envelope` (peer.proto), without the payload.
     #[derive(prost::Message)]
     struct Head {
         #[prost(uint64, tag = "1")]
@@ -229,7 +235,7 @@ pub fn sender(message: &[u8]) -> Option<NodeId> {
 }
 
 impl Replica {
-    /// Opens a group of one over a log. The table is complete on return, and proposals may follow at once.
+    /// Opens the replica of a standalone node. On return, the table is complete and accepts proposals.
     pub fn open(
         config: ReplicaConfig,
         log: impl LogStore + 'static,
@@ -237,7 +243,7 @@ impl Replica {
         Self::open_with(config, log, NoTransport)
     }
 
-    /// Opens a member of a group. The table is as far as this node knows it to be committed.
+    /// Opens the replica of a cluster member. The table is replayed up to the locally stored commit index.
     pub fn open_with(
         config: ReplicaConfig,
         mut log: impl LogStore + 'static,
@@ -277,26 +283,29 @@ impl Replica {
             sync_error: None,
         };
         while replica.apply_next()? {
-            // The caller begins with the table. Effects that stayed would keep every replaced row in memory.
+            // The caller starts from the finished table. Keeping the effects would hold every replaced row in
+            // memory.
             replica.outputs.clear();
         }
         Ok((replica, recovery))
     }
 
-    /// Queues a command; its verdict comes with `token`. Call `advance` when all that is at hand is queued.
+    /// Queues a command. Its result will carry `token`. Call `advance` after queuing all available commands.
     pub fn propose(&mut self, token: u64, command: Command) -> Result<(), ProposeError> {
         self.propose_extended(token, command.into())
     }
 
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
-        // A member of an earlier release would skip the extensions and accept the rest, so they must not enter the log.
+        // A member of an earlier release would skip the extensions and accept the rest, so they must not
+        // enter the log.
         if let Err(refusal) = self.table.check_extensions(&command) {
             let verdict = Verdict::Refused(refusal);
             self.outputs.push_back(Output::Verdict { token, verdict });
             return Ok(());
         }
-        // A new cluster gets even shares only if its table has left version 1 by then.
+        // A new cluster distributes its groups evenly only if the table version is raised before the first
+        // `Assign`.
         if matches!(&command.kind, Some(Kind::Assign(assign)) if assign.from == NodeId::NONE.get()) {
             self.raise_version();
         }
@@ -304,7 +313,8 @@ impl Replica {
         self.batcher.push_weighted(Some(token), command, weight)
     }
 
-    /// 10 ms have passed. `now` is this process' monotonic clock, `unix` the wall clock since 1970.
+    /// Advances the timers. Call this every 10 ms. `now` is the monotonic clock, and `unix` is the wall clock
+    /// since 1970.
     pub fn tick(&mut self, now: Duration, unix: Duration) -> Result<(), ReplicaError> {
         self.tick_consensus();
         self.forget_vanished();
@@ -318,32 +328,33 @@ impl Replica {
         Ok(())
     }
 
-    /// Slows elections down as if the table had this failure timeout already. Members that are far apart could otherwise not elect the leader
-    /// that changes the timers. Safety does not depend on Raft's timers.
+    /// Slows elections down as if the table had this failure timeout already. Members that are far apart
+    /// could otherwise not elect the leader that changes the timers. Safety does not depend on Raft's timers.
     pub fn set_needed_timeout(&mut self, timeout: Duration) {
         self.needed_timeout = timeout.min(Timers::TIMEOUT_MAX);
     }
 
-    /// Limits the log entries that this node proposes to so many commands, up to [`BATCH_COMMANDS_MAX`]. An urgent command
-    /// overtakes those that wait, but not those in an entry.
+    /// Sets the maximum number of commands per proposed log entry, up to [`BATCH_COMMANDS_MAX`]. An urgent
+    /// command overtakes queued commands, but not those that are already in an entry.
     pub fn set_entry_capacity(&mut self, commands: usize) {
         self.batcher.capacity = commands.clamp(1, BATCH_COMMANDS_MAX);
     }
 
-    /// Takes a message from another member. What is undecodable, makes no sense or comes from a node that is no member
-    /// any more is dropped and counted; an error is final.
+    /// Handles a message from another member. Invalid messages, and those from removed nodes, are dropped and
+    /// counted. An error is fatal.
     pub fn receive(&mut self, message: &[u8]) -> Result<(), ReplicaError> {
         self.consensus.receive(message)
     }
 
-    /// Proposes one batch if none is in flight, makes durable what must be and applies what is committed.
+    /// Proposes one batch if none is in flight, persists new Raft state and applies the committed entries.
     pub fn advance(&mut self) -> Result<(), ReplicaError> {
         self.exchange()?;
         while self.apply_next()? {}
         self.serve_snapshots()
     }
 
-    /// The first part of [`Self::advance`]: proposes, writes and sends. What is committed waits for [`Self::apply_next`].
+    /// Runs the first part of [`Self::advance`]: proposes, writes and sends. Committed entries are queued for
+    /// [`Self::apply_next`].
     pub fn exchange(&mut self) -> Result<(), ReplicaError> {
         if let Some(error) = self.sync_error.take() {
             return Err(error.into());
@@ -358,7 +369,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies one committed entry. Returns `false` if none waits.
+    /// Applies one committed entry. Returns `false` if there is none.
     pub fn apply_next(&mut self) -> Result<bool, ReplicaError> {
         match self.unapplied.pop_front() {
             None => return Ok(false),
@@ -375,8 +386,8 @@ impl Replica {
         Ok(true)
     }
 
-    /// The last part of [`Self::advance`]: starts and finishes snapshots. Does nothing while entries wait, because a snapshot must contain
-    /// everything that Raft has committed here.
+    /// The last part of [`Self::advance`]: starts and finishes snapshots. Does nothing while entries wait,
+    /// because a snapshot must contain everything that Raft has committed here.
     pub fn serve_snapshots(&mut self) -> Result<(), ReplicaError> {
         if !self.unapplied.is_empty() {
             return Ok(());
@@ -387,17 +398,17 @@ impl Replica {
         self.keep_snapshots()
     }
 
-    /// Whether nothing can be proposed, applied or handed out before the next input.
+    /// Returns whether there is nothing to propose, apply or output before the next input.
     pub fn is_idle(&self) -> bool {
         !self.has_work() && self.unapplied.is_empty() && self.outputs.is_empty()
     }
 
-    /// Whether commands wait that the next `advance` would propose.
+    /// Returns whether the next `advance` would propose queued commands.
     pub fn has_work(&self) -> bool {
         !self.batcher.is_empty() && self.may_propose()
     }
 
-    /// Commands that wait to be proposed.
+    /// Returns the number of commands waiting to be proposed.
     pub fn waiting(&self) -> usize {
         self.batcher.len()
     }
@@ -407,59 +418,61 @@ impl Replica {
         self.outputs.pop_front()
     }
 
-    /// From now on the table gives an address to whoever asks for it: a mistake, for the simulation to find.
+    /// Disables the table's check for address conflicts. The simulation must detect this planted bug.
     pub fn leave_addresses_unchecked(&mut self) {
         self.table.leave_addresses_unchecked(true);
     }
 
-    /// The table as far as it is applied here.
+    /// Returns the table with all locally applied entries.
     pub fn table(&self) -> &Table {
         &self.table
     }
 
-    /// Who leads the group.
+    /// Returns the current term and leader.
     pub fn leadership(&self) -> Leadership {
         self.consensus.leadership()
     }
 
-    /// Who belongs to the group. Right after opening: as the log has it, which the configuration may contradict.
+    /// Returns the cluster's members. They come from the log, and may differ from the configuration.
     pub fn members(&self) -> Members {
         self.consensus.members()
     }
 
-    /// Which cluster this node belongs to.
+    /// Returns the cluster generation that this node belongs to.
     pub fn lineage(&self) -> Lineage {
         self.consensus.lineage()
     }
 
-    /// Proposes other members; [`Output::Members`] comes when it is decided. Only the leader can.
+    /// Proposes a membership change. [`Output::Members`] follows when it is committed. Only the leader can do
+    /// this.
     pub fn propose_members(&mut self, changes: &[MemberChange]) -> Result<(), MembersError> {
         self.consensus.propose_members(changes)
     }
 
-    /// Asks another voter to take the lead, as soon as it has the whole log. Given up after 200 ms; `leadership` tells.
-    /// What is proposed meanwhile waits.
+    /// Transfers the leadership to another voter as soon as that voter has the whole log. The attempt times
+    /// out after 200 ms; check `leadership` for the result. Proposals stay queued meanwhile.
     pub fn transfer_leadership(&mut self, to: NodeId) -> Result<(), TransferError> {
         self.consensus.transfer_leadership(to)
     }
 
-    /// How far the members are, by id. Empty unless this node leads.
+    /// Returns each member's replication progress, sorted by ID. Empty unless this node is the leader.
     pub fn progress(&self) -> Vec<Progress> {
         self.consensus.progress()
     }
 
-    /// The last log entry known here to be decided.
+    /// Returns the local commit index.
     pub fn commit_index(&self) -> u64 {
         self.consensus.commit_index()
     }
 
-    /// Whether the table holds all that the group had decided when this process first reached its leader. It stays so.
+    /// Returns whether the table has all entries that were committed when this process first reached a
+    /// leader. Once true, it stays true.
     pub fn is_caught_up(&self) -> bool {
         let at = self.consensus.caught_up_at();
         at.is_some_and(|index| self.table.applied() >= index)
     }
 
-    /// Something sent to a member did not arrive, so that it is sent again sooner.
+    /// Reports that a message to a member was not delivered, so that Raft resends it sooner.
     pub fn report_unreachable(&mut self, id: NodeId) {
         self.consensus.report_unreachable(id);
     }
@@ -474,17 +487,19 @@ impl Replica {
         self.consensus.log().last_index()
     }
 
-    /// Whether the disk is full and the log lives on its reserve: new calls are to be refused, loudly.
+    /// Returns whether the disk is full and the log is using its spare segments. The caller must then refuse
+    /// new calls and warn the operator.
     pub fn reserve_in_use(&self) -> bool {
         self.consensus.log().reserve_in_use()
     }
 
-    /// What the log takes.
+    /// Returns the sizes of the log and the snapshot.
     pub fn log_sizes(&self) -> LogSizes {
         self.consensus.log().sizes()
     }
 
-    /// Raft's timers are set for the shortest failure timeout, so it gets fewer ticks with a longer one.
+    /// Ticks Raft. Its timers are sized for the shortest failure timeout, so a longer timeout skips some
+    /// ticks.
     fn tick_consensus(&mut self) {
         let timeout = self.table.timers().timeout().max(self.needed_timeout);
         self.pace += Timers::TIMEOUT_MIN;
@@ -494,8 +509,8 @@ impl Replica {
         }
     }
 
-    /// The nodes whose groups the leader has reassigned in the last batch that was applied. It has waited for their leases
-    /// to end first, which is not so for a planned handover.
+    /// Returns the nodes that lost their groups through a failover in the last applied batch. Unlike in a
+    /// planned handover, the leader has waited for their leases to expire.
     pub fn take_fenced(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.fenced)
     }
@@ -534,14 +549,15 @@ impl Replica {
         Ok(())
     }
 
-    /// The leader moves table time on by what its own clock has counted since its last step. Its first tick says how long nobody has led.
+    /// On the leader, advances table time by the local time since the last tick. A new leader's first tick
+    /// carries the time that the cluster had no leader.
     fn advance_time(&mut self, now: Duration, unix: Duration) {
         if !self.leadership().is_self {
             self.ticked = None;
             return;
         }
         let Some(last) = self.ticked else {
-            // What is not applied yet may hold later ticks.
+            // Unapplied entries may contain later ticks.
             if self.is_caught_up() {
                 self.tell_time(now, unix, 0, self.missed_ms(unix));
                 self.raise_version();
@@ -554,7 +570,8 @@ impl Replica {
         }
     }
 
-    /// For how long nobody has led, by the wall clocks. Those of two nodes may differ by as much as an election takes.
+    /// Returns how long the cluster had no leader, by the wall clock. With several voters, a short gap is
+    /// ignored, because clock skew can be as large as the duration of an election.
     fn missed_ms(&self, unix: Duration) -> u64 {
         let missed_s = match self.table.unix_s() {
             0 => 0,
@@ -570,7 +587,7 @@ impl Replica {
             unix_s: unix.as_secs(),
             missed_ms,
         };
-        // Where the queue is full the next tick finds room.
+        // If the queue is full, the next tick retries.
         if self.batcher.push(None, tick.into()).is_ok() {
             self.ticked = Some(now);
         }
@@ -593,7 +610,7 @@ impl Replica {
     }
 }
 
-/// What an entry holds, if this program can apply it.
+/// Decodes a log entry. Fails if it needs a newer table version than this binary supports.
 fn decode_batch(index: u64, data: &[u8]) -> Result<ExtendedBatch, ReplicaError> {
     let batch = ExtendedBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
     let raised = batch.commands.iter().map(|command| match &command.kind {

@@ -1,13 +1,14 @@
-//! What the stand-in for a later release does otherwise: see [`crate::limits::COMMAND_VERSION`].
+//! The extra behaviour of the simulated future release that upgrade tests use; see
+//! [`crate::limits::COMMAND_VERSION`].
 //!
-//! The rule that any new field follows: it is written only once the table has the version that knows it. An older program drops
-//! the fields that it does not know, so the rows of two nodes would differ.
+//! It follows the rule for every new field: the field is written only after the table has reached the version
+//! that introduces it. An older binary drops unknown fields, so the nodes' rows would otherwise differ.
 
 use crate::commands::extended_command::Kind;
 use crate::commands::{ExtendedCommand, session_change};
 use crate::limits::COMMAND_VERSION;
 
-/// The commands with the new field in the rows that they bring, as soon as every member knows it.
+/// Sets the new field in the commands' rows, once the table version shows that every member supports it.
 pub(super) fn written_in(table_version: u32, mut commands: Vec<ExtendedCommand>) -> Vec<ExtendedCommand> {
     if table_version < COMMAND_VERSION {
         return commands;

@@ -1,4 +1,4 @@
-//! Decides when the waiting commands become a log entry, and tracks the entries that await their verdicts.
+//! Decides when queued commands are proposed as a log entry, and tracks the entries that await their results.
 
 use prost::Message;
 
@@ -10,12 +10,12 @@ use crate::limits::{BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_M
 /// Ticks of 10 ms between a batch and an extra one with urgent commands.
 const EXTRA_BATCH_TICKS: u32 = 5;
 
-/// A batch that was proposed and is not judged yet.
+/// A proposed batch that has not been applied yet.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) sequence: u64,
     pub(super) tokens: Vec<Option<u64>>,
-    /// Empty once they have been repeated.
+    /// Emptied when the commands are resubmitted after an election.
     commands: Vec<ExtendedCommand>,
     term: u64,
     ticks: u32,
@@ -24,14 +24,16 @@ pub(super) struct InFlight {
 }
 
 impl Replica {
-    /// Nothing is in flight, or what is has lasted too long.
+    /// Returns whether the next batch may be proposed: Raft accepts proposals, and the previous batch is
+    /// complete or overdue.
     pub(super) fn may_propose(&self) -> bool {
         let newest = self.unjudged.iter().rfind(|batch| !batch.is_extra);
         newest.is_none_or(|batch| self.is_overdue(batch)) && self.consensus.can_propose()
     }
 
-    /// A member that applies entries more slowly than they are committed gets its verdicts late. Without an extra batch, an
-    /// urgent command would wait for that backlog twice: for the verdict on the earlier batch, and for its own.
+    /// Returns whether to propose an extra batch of urgent commands. A member that applies entries more
+    /// slowly than they are committed gets its results late. Without an extra batch, an urgent command would
+    /// wait for that backlog twice: for the earlier batch's result, and for its own.
     fn may_propose_extra(&self) -> bool {
         self.batcher.has_urgent()
             && !self.unapplied.is_empty()
@@ -43,7 +45,8 @@ impl Replica {
             && self.consensus.can_propose()
     }
 
-    /// A batch whose leader is gone may never come back. While entries wait to be applied, it may be among them.
+    /// Returns whether a batch may have been lost, for example with its leader. A batch is never overdue
+    /// while committed entries wait to be applied, because it may be among them.
     fn is_overdue(&self, batch: &InFlight) -> bool {
         let Leadership { term, is_self, .. } = self.leadership();
         batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
@@ -85,8 +88,9 @@ impl Replica {
         });
     }
 
-    /// Queues the changes again that a former leader may have lost. Their proposers would do so too, but only after seconds
-    /// on a busy node. The table accepts a second copy without effect, and the verdict comes from that copy.
+    /// Requeues the tunnel changes that a former leader may have lost. Their proposers would resubmit them
+    /// too, but only after seconds on a busy node. The table accepts a duplicate without effect, and the
+    /// result is reported for the requeued copy.
     fn repeat_after_election(&mut self) {
         let term = self.leadership().term;
         let mut lost = Vec::new();
@@ -100,7 +104,7 @@ impl Replica {
         if lost.is_empty() {
             return;
         }
-        // They must precede the later changes of their tunnels.
+        // The lost changes must precede later changes of the same tunnels.
         for (token, command) in lost.into_iter().chain(self.batcher.take_all()) {
             let weight = batcher::weight(&self.table, &command);
             if self.batcher.push_weighted(token, command, weight).is_err() {
@@ -110,7 +114,7 @@ impl Replica {
         }
     }
 
-    /// An Assign of a term that this node does not lead any more is given up.
+    /// Drops each `Assign` that was decided in a term in which this node is no longer the leader.
     fn drop_judged_elsewhere(
         &mut self,
         tokens: Vec<Option<u64>>,
@@ -134,7 +138,7 @@ impl Replica {
         kept.into_iter().unzip()
     }
 
-    /// No longer waits for verdicts that will hardly come.
+    /// Stops waiting for batches that are probably lost, and reports their commands as unanswered.
     pub(super) fn forget_vanished(&mut self) {
         for batch in &mut self.unjudged {
             batch.ticks = batch.ticks.saturating_add(1);

@@ -1,7 +1,7 @@
-//! Consensus by the `raft` crate.
+//! Implements consensus with the `raft` crate: elections, replication and validation of Raft messages.
 //!
-//! The group's first members are not in the log. A node that joins later has none, and learns them from the first
-//! change of members, which carries those before it; or from a snapshot.
+//! No log entry lists the cluster's initial members. A node that joins later starts without any members. It
+//! gets them from a snapshot, or from the first membership change, which carries the previous membership.
 
 mod exchange;
 mod logging;
@@ -29,63 +29,66 @@ use crate::log::{LogError, LogStore, SnapshotMeta};
 use crate::peer::{Envelope, envelope::Kind};
 use crate::table::{RestoreError, Table, TableImage};
 
-/// Ticks of 10 ms without a leader before the voter of rank 0 stands for election; each further rank waits
-/// `RANK_TICKS` longer, so that two do not split the votes.
+/// The election timeout of the voter with the lowest ID, in ticks of 10 ms. Each further voter waits
+/// `RANK_TICKS` longer, which avoids split votes.
 const ELECTION_TICKS: usize = 25;
 const RANK_TICKS: usize = 5;
-/// Both the old and the new voters of an exchange have ranks.
+/// In a joint configuration, both the old and the new voters have election ranks.
 const RANKS: usize = 2 * crate::limits::MEMBERS_MAX;
-/// A voter that heard its leader so recently ignores candidates, and a leader that heard no quorum for so long steps
-/// down. It is less than `ELECTION_TICKS` by a heartbeat, or else the first candidate would meet voters that heard
-/// the dead leader a moment later than it did, and be ignored.
+/// Raft's leader lease. A voter ignores candidates for this long after a message from its leader, and a
+/// leader steps down after this long without a quorum. It is about one heartbeat shorter than
+/// `ELECTION_TICKS`. Otherwise, voters that received the dead leader's last message slightly later would
+/// ignore the first candidate.
 const LEASE_TICKS: usize = 20;
 const HEARTBEAT_TICKS: usize = 4;
-/// Between two attempts to learn how far the group is.
+/// Retry interval for requesting the cluster's commit index.
 const ASK_TICKS: u32 = 5;
-/// An image that nobody took is let go, with the rows that it alone still holds.
+/// An unused snapshot image is dropped after this time, which frees the rows that only it still references.
 const OFFER_TICKS: u32 = 100;
-/// Octets of entries handled or sent at once.
+/// Maximum size of the committed entries that one round handles, in bytes.
 const ROUND_OCTETS: u64 = 4 * 1024 * 1024;
 const MESSAGE_OCTETS: u64 = 256 * 1024;
-/// Unacknowledged messages with entries, per member. For a member that is far behind, the leader reads and encodes them
-/// all at once, and answers no probe meanwhile.
+/// Maximum number of unacknowledged append messages per member. For a member that is far behind, the leader
+/// reads and encodes them all at once, and answers no probe meanwhile.
 const MESSAGES_IN_FLIGHT: usize = 32;
 
 /// One member of a Raft group.
 pub(super) struct RaftGroup {
     node: RawNode<Store>,
     transport: Box<dyn Transport>,
-    /// As of the last entry handed out.
+    /// The membership as of the last committed entry that was passed to the replica.
     members: ConfState,
-    /// Of the table.
+    /// The table's cluster generation.
     generation: u64,
     election_ticks: usize,
     dropped: u64,
     catch_up: CatchUp,
-    /// What the members' programs know, as they say with each message.
+    /// The newest table version that each member supports, as reported in its messages.
     versions: BTreeMap<NodeId, u32>,
     /// The term and context of each member's last answer to a heartbeat in this tick.
     heartbeat_answers: BTreeMap<u64, (u64, Vec<u8>)>,
     offer: Option<(Arc<TableImage>, u32)>,
-    /// Tells attempts to send the table from those of our past.
+    /// The ID of the last snapshot transfer. It starts at the boot ID, to differ from the transfers of
+    /// earlier processes.
     transfers: u64,
     outgoing: BTreeMap<NodeId, Outgoing>,
     incoming: Option<Incoming>,
-    /// The table that the snapshot which `raft` holds stands for.
+    /// The received table for the snapshot that `raft` is about to install.
     arrived: Option<Box<Table>>,
 }
 
-/// How a starting member learns how far the group was when it came: it asks the leader, which asks a quorum.
+/// A starting member's request for the cluster's commit index (Raft's ReadIndex). The leader confirms the
+/// index with a quorum.
 #[derive(Debug)]
 struct CatchUp {
-    /// Tells our question from those of others and of our past.
+    /// Distinguishes this request from those of other nodes and of earlier processes.
     context: Vec<u8>,
     ticks: u32,
     index: Option<u64>,
 }
 
 impl RaftGroup {
-    /// Starts from what the log holds. A group of one elects itself at once.
+    /// Starts Raft from the stored log. A standalone node elects itself immediately.
     pub(super) fn start(
         config: &ReplicaConfig,
         log: Box<dyn LogStore>,
@@ -120,7 +123,7 @@ impl RaftGroup {
             arrived: None,
         };
         group.rank();
-        // What is known to be committed comes first: raft does not campaign over an unapplied change of members.
+        // Process the committed entries first: Raft does not campaign while a membership change is unapplied.
         group.advance(committed)?;
         if group.members.voters == [config.node_id.get()] && group.members.voters_outgoing.is_empty() {
             group.node.campaign()?;
@@ -131,7 +134,8 @@ impl RaftGroup {
         Ok(group)
     }
 
-    /// One round of raft's own order: send, install, apply, write, sync, and only then acknowledge.
+    /// Handles one `Ready` in the order that Raft requires: send, install, apply, write, sync, and only then
+    /// acknowledge.
     fn round(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let mut ready = self.node.ready();
         self.answered(&ready.take_read_states());
@@ -139,7 +143,7 @@ impl RaftGroup {
         if !ready.snapshot().is_empty() {
             self.install(ready.snapshot(), committed)?;
         }
-        // Changes of members are applied before `advance`, or raft cannot leave a joint configuration.
+        // Membership changes must be applied before advancing, or Raft cannot leave a joint configuration.
         self.commit(ready.take_committed_entries(), committed)?;
         let log = &mut self.node.mut_store().log;
         log.append(ready.entries())?;
@@ -172,7 +176,7 @@ impl RaftGroup {
                     committed.push(Committed::Entry { index, data });
                     continue;
                 }
-                // The second form alone is ever proposed.
+                // Only `ConfChangeV2` is ever proposed.
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
                     ConfChangeV2::decode(entry.data.as_slice())
                 }
@@ -201,7 +205,8 @@ impl RaftGroup {
         }
     }
 
-    /// Whether `raft` can take the message without finding its own rules broken. It trusts more than it should.
+    /// Rejects messages that would violate the invariants of `raft`, which does not validate its input
+    /// enough.
     fn makes_sense(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         let known = raft.prs().get(message.from).is_some();
@@ -209,7 +214,7 @@ impl RaftGroup {
             return false;
         }
         match message.get_msg_type() {
-            // Of a member that is gone.
+            // Drop proposals from removed members.
             MessageType::MsgPropose => known && !message.entries.is_empty(),
             MessageType::MsgReadIndex => message.entries.len() == 1,
             MessageType::MsgTransferLeader => false,
@@ -221,7 +226,8 @@ impl RaftGroup {
         }
     }
 
-    /// A leader speaks of entries as ours that we do not have: this log is not the one that acknowledged them.
+    /// Fails if the leader's heartbeat commits entries that this node lacks. The node must have acknowledged
+    /// them, so its log was lost or replaced.
     fn check_log(&self, message: &Message) -> Result<(), ReplicaError> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
@@ -256,8 +262,9 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// A member that was loading its table, or has stalled, answers all waiting heartbeats at once. `raft` would send it the
-    /// same entries again for each answer, which can block the leader for seconds.
+    /// Detects duplicate heartbeat responses within one tick. A member that was loading its table, or has
+    /// stalled, answers all queued heartbeats at once. `raft` would resend the same entries for each
+    /// response, which can block the leader for seconds.
     fn is_repeated_answer(&mut self, message: &Message) -> bool {
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             return false;
@@ -288,7 +295,7 @@ impl RaftGroup {
 
 impl Consensus for RaftGroup {
     fn tick(&mut self) {
-        // `raft` draws it anew at each election.
+        // Set on every tick, because `raft` picks a new random timeout at each election.
         self.node
             .raft
             .set_randomized_election_timeout(self.election_ticks);
@@ -338,7 +345,7 @@ impl Consensus for RaftGroup {
                 Ok(())
             }
             Kind::Raft(octets) => match Message::decode(octets.as_slice()) {
-                // The table comes in parts.
+                // Snapshots arrive in chunks, never as a plain Raft message.
                 Ok(message) if message.from == from && message.get_msg_type() != MessageType::MsgSnapshot => {
                     self.receive_raft(message)
                 }
@@ -505,7 +512,7 @@ fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {
         id: config.node_id.get(),
         election_tick: LEASE_TICKS,
         heartbeat_tick: HEARTBEAT_TICKS,
-        // What `raft` draws from this range is never used: `RaftGroup::tick` sets it.
+        // The random timeout from this range is never used: `RaftGroup::tick` overrides it.
         min_election_tick: ELECTION_TICKS,
         max_election_tick: ELECTION_TICKS + RANKS * RANK_TICKS,
         applied,

@@ -1,11 +1,13 @@
-//! A cluster made anew from one node, when the majority of its members is lost for ever.
+//! Disaster recovery: makes one surviving node a new cluster after the quorum is permanently lost.
 //!
-//! All that the node's log holds counts as decided, also what it was never told to be: a majority may have decided it and
-//! told others, and what nobody decided did no more than wait. What the lost majority had decided without this node is lost
-//! with it. The new group has this node alone: of two survivors the logs may differ, so that the second is added anew.
+//! Every entry in the node's log is treated as committed, even beyond its commit index. The lost majority may
+//! have committed and acknowledged such an entry, and otherwise the entry was merely pending. Entries that
+//! the majority committed without this node are lost. The new cluster has only this node, because the logs of
+//! two survivors may differ. Other survivors must join as new members.
 //!
-//! The outcome is one snapshot behind the last entry, in a later term and with a later generation ([`super::lineage`]). It
-//! takes the log's place by a single rename: a crash leaves the old group or the new one.
+//! The result is one snapshot after the last entry, with a higher term and a higher generation
+//! ([`super::lineage`]). A single rename makes it replace the log, so a crash leaves either the old cluster
+//! or the new one.
 
 use std::collections::BTreeSet;
 
@@ -21,24 +23,24 @@ use crate::log::{LogError, LogStore, SnapshotMeta};
 use crate::panics;
 use crate::table::{RestoreError, Table};
 
-/// Why a node is not made a cluster.
+/// Why a node cannot be recovered into a new cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// The log is damaged, in use, or another node's.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// An entry of the log is of no use.
+    /// A log entry or the snapshot cannot be replayed.
     #[error(transparent)]
     Entry(#[from] ReplicaError),
-    /// There is nothing in the log.
+    /// The log is empty.
     #[error("the data directory holds no session table, so there is nothing to recover")]
     Nothing,
-    /// It decides by itself already.
+    /// The node is already the only voter.
     #[error(
         "node {0} is already the only voting member of its cluster and needs no recovery; start it normally"
     )]
     Alone(NodeId),
-    /// The table is old.
+    /// The node was removed from the cluster, so its table is out of date.
     #[error(
         "node {0} was removed from the cluster according to its own Raft log, so its session table is out of \
          date; recover another node"
@@ -46,18 +48,19 @@ pub enum RecoverError {
     Removed(NodeId),
 }
 
-/// What it means that members of a group answer which is said to be lost.
+/// Whether the supposedly lost members are still reachable, which prevents a recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Others {
-    /// None does.
+    /// No other member responds.
     Silent,
-    /// Too few to decide anything, also with this node. They have to be stopped first.
+    /// Some members respond, but do not form a quorum with this node. They must be stopped first.
     Running,
-    /// With this node they can decide: the quorum is not lost, and recovering would end it.
+    /// The responding members form a quorum with this node. A recovery is unnecessary, and would destroy that
+    /// quorum.
     Quorum,
 }
 
-/// A node whose peers are lost, with all that its log holds. Its process must not run.
+/// The replayed log of a node whose peers are lost. The node's daemon must not be running.
 #[derive(Debug)]
 pub struct Survivor<L> {
     log: L,
@@ -67,21 +70,21 @@ pub struct Survivor<L> {
 }
 
 impl<L: LogStore> Survivor<L> {
-    /// Reads the whole log of a node; changes nothing in it.
+    /// Replays the node's whole log without modifying it.
     pub fn read(log: L, node: NodeId) -> Result<Self, RecoverError> {
         let survivor = Self::replay(log, node, apply)?;
         survivor.check_has_peers()?;
         Ok(survivor)
     }
 
-    /// Like [`Self::read`], but leaves out what `repair` names, and returns an error for an entry that panics. A node
-    /// without other members can be repaired too.
+    /// Like [`Self::read`], but leaves out what `repair` names, and returns an error for an entry that
+    /// panics. A node without other members can be repaired too.
     pub fn read_repaired(log: L, node: NodeId, repair: &Repair) -> Result<Self, RepairError> {
         repair.check_range(log.snapshot().index, log.last_index())?;
         let mut never_created = BTreeSet::new();
         let step = |entry: Entry, table: &mut Table, members: &mut Members| {
             let is_discarded = repair.before.is_some_and(|first| entry.index >= first);
-            // Membership changes always count, because they say which nodes may still run.
+            // Membership changes are never discarded, because they show which nodes may still be running.
             if is_discarded && entry.entry_type() == EntryType::EntryNormal {
                 never_created.extend(created_by(entry.index, &entry.data));
                 return Ok(());
@@ -137,12 +140,12 @@ impl<L: LogStore> Survivor<L> {
         }
     }
 
-    /// Who belonged to the group, by the last word on it in the log.
+    /// Returns the last membership in the log.
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// What is to be thought of the members that answer.
+    /// Determines whether the members in `answering` prevent a recovery.
     pub fn others(&self, answering: &BTreeSet<NodeId>) -> Others {
         let mut with_us = answering.clone();
         with_us.insert(self.node);
@@ -158,21 +161,21 @@ impl<L: LogStore> Survivor<L> {
         &self.table
     }
 
-    /// Term and index of the last entry. Of several survivors the one with the highest has the most.
+    /// Returns the term and index of the last entry. The survivor with the highest pair has the newest data.
     pub fn last(&self) -> (u64, u64) {
         let index = self.log.last_index();
         (self.log.term(index).unwrap_or_default(), index)
     }
 
-    /// Makes the node a cluster of its own. Nodes that are recovered separately need different values of `mark`, of which
-    /// the highest supersedes the others. Returns the new generation.
+    /// Makes the node a cluster of its own. Nodes that are recovered separately need different values of
+    /// `mark`, of which the highest supersedes the others. Returns the new generation.
     pub fn begin_alone(mut self, mark: u32) -> Result<u64, RecoverError> {
         let generation = (((self.table.generation() >> 32) + 1) << 32) | u64::from(mark);
         let mut hard_state = self.log.hard_state();
         hard_state.term += 1;
         hard_state.vote = 0;
         self.log.set_hard_state(&hard_state)?;
-        // Not behind the snapshot, whose term it is.
+        // The new term must be durable before the snapshot that uses it.
         self.log.sync()?;
         let index = self.log.last_index() + 1;
         self.table.begin_generation(generation, index);
@@ -202,7 +205,7 @@ fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), R
             let undecodable = |error| ReplicaError::Entry { index, error };
             let change = ConfChangeV2::decode(entry.data.as_slice()).map_err(undecodable)?;
             if *members == Members::default() {
-                // A node that joined was told of those before it so.
+                // A node that joined later gets the previous membership from the change's context.
                 let before = ConfState::decode(change.context.as_slice()).map_err(undecodable)?;
                 *members = Members::of(&before);
             }
@@ -213,7 +216,7 @@ fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), R
     Ok(())
 }
 
-/// Who belongs to the group after a change, whether or not those before still have a say.
+/// Applies a membership change directly, without the intermediate joint configuration.
 fn exchange(members: &mut Members, change: &ConfChangeV2) {
     for one in &change.changes {
         let id = NodeId::new(one.node_id);

@@ -1,4 +1,4 @@
-//! A node of a lost group, its log as fsync left it.
+//! Tests of recovering a cluster from one surviving node's log.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::ids::NodeId;
 use crate::log::{DiskLog, DiskLogOptions, LogStore};
 use crate::testing::{create, take};
 
-/// Two entries of term 5, of which this node knows the first to be decided.
+/// Writes a log with two entries of term 5, of which only the first is known to be committed.
 fn lost(folder: &std::path::Path, members: &[u64]) {
     let mut log = DiskLog::open_with(folder, small()).expect("opens");
     let voters = ConfState {

@@ -1,4 +1,4 @@
-//! What a recovery leaves out, so that a session table that panics can start again.
+//! Repairs a session table that panics, by discarding log entries or removing tunnels during recovery.
 
 use holdfast_protocol::TunnelId;
 
@@ -12,7 +12,8 @@ use crate::table::{Table, Verdict};
 /// Acct-Terminate-Cause "Admin Reset" (RFC 2866 §5.10).
 const CAUSE_ADMIN_RESET: u32 = 6;
 
-/// What [`super::Survivor::read_repaired`] leaves out. The default is nothing.
+/// The log entries and tunnels that [`super::Survivor::read_repaired`] discards. The default discards
+/// nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Repair {
@@ -26,10 +27,10 @@ pub struct Repair {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RepairError {
-    /// The reason does not depend on the repair.
+    /// The recovery failed for a reason unrelated to the repair.
     #[error(transparent)]
     Recover(#[from] RecoverError),
-    /// An entry cannot be applied.
+    /// Applying an entry panicked.
     #[error(transparent)]
     Panic(#[from] Panic),
     /// The entry to discard has been compacted.
@@ -38,7 +39,7 @@ pub enum RepairError {
          {snapshot}; check the index, or remove the affected tunnel with --drop-tunnel"
     )]
     InSnapshot {
-        /// As requested.
+        /// The requested index.
         index: u64,
         /// The last entry in the snapshot.
         snapshot: u64,
@@ -46,7 +47,7 @@ pub enum RepairError {
     /// The entry to discard is not in this log.
     #[error("the log ends at entry {last}, so there is no entry {index} to discard; check the index")]
     BeyondLog {
-        /// As requested.
+        /// The requested index.
         index: u64,
         /// The last entry.
         last: u64,
@@ -86,7 +87,7 @@ impl Repair {
     }
 }
 
-/// The tunnels that a log entry would create.
+/// Returns the tunnels that a log entry would create.
 pub(super) fn created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = TunnelId> + use<> {
     let commands = decode_batch(index, entry).unwrap_or_default().commands;
     commands.into_iter().filter_map(|command| match command.kind? {
@@ -95,7 +96,8 @@ pub(super) fn created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = Tunne
     })
 }
 
-/// Uses the commands that the tunnel's owner would, so addresses and accounting follow the usual rules.
+/// Removes a tunnel with the same commands as its owner would use, so addresses and accounting follow the
+/// usual rules.
 pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), RepairError> {
     let row = table.tunnel(tunnel).ok_or(RepairError::NoTunnel(tunnel))?.row();
     let (tunnel_id, life) = (row.tunnel_id, table.current_life(row).get());

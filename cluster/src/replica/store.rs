@@ -1,4 +1,4 @@
-//! The log as `raft` wants to read it.
+//! Adapts the log store to the `Storage` trait of the `raft` crate.
 
 use std::cell::Cell;
 
@@ -7,13 +7,14 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::log::{LogError, LogStore, SnapshotMeta};
 
-/// A log store that `raft` reads. It is written past `raft`, by `RaftGroup`.
+/// The storage that `raft` reads. `RaftGroup` writes to the log directly.
 #[derive(Debug)]
 pub(super) struct Store {
     pub(super) log: Box<dyn LogStore>,
-    /// What an image at hand contains, for a member that needs the whole table. The image itself goes its own way.
+    /// The metadata of the image that is ready for a member that needs a snapshot. The image is sent
+    /// separately.
     pub(super) offer: Option<SnapshotMeta>,
-    /// `raft` asked for an image, and none was at hand.
+    /// `raft` requested a snapshot, and no image was ready.
     pub(super) wants_image: Cell<bool>,
 }
 
@@ -74,7 +75,7 @@ impl Storage for Store {
         Ok(self.log.last_index())
     }
 
-    /// Without the table, which `transfer` sends.
+    /// Returns only the metadata. The `transfer` module sends the table itself.
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let least = request_index.max(self.log.snapshot().index);
         let Some(meta) = self.offer.as_ref().filter(|meta| meta.index >= least) else {

@@ -1,4 +1,5 @@
-//! What a leader looks at before somebody gets a vote, or the lead.
+//! Chooses the target of a leadership transfer, and checks whether a member has caught up enough to become a
+//! voter or the leader.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use crate::ids::NodeId;
 use crate::limits::MEMBER_LAG_MAX;
 
 impl Replica {
-    /// Whether a member has nearly all that is decided, as far as this leader knows. `false` if this node does not lead.
+    /// Returns whether a member has nearly all committed entries. Always `false` if this node is not the
+    /// leader.
     pub fn has_caught_up(&self, member: NodeId) -> bool {
         let progress = self.progress();
         progress
@@ -15,8 +17,8 @@ impl Replica {
             .any(|found| found.id == member && self.is_near(found))
     }
 
-    /// Has another voter lead, the one that is furthest, but none of those to be avoided. `None` if there is nobody, or if this
-    /// node does not lead; otherwise who was asked.
+    /// Starts a leadership transfer to the most up-to-date voter that is not in `avoid`, and returns that
+    /// voter. Returns `None` if there is no candidate, or if this node is not the leader.
     pub fn pass_leadership_on(&mut self, avoid: &BTreeSet<NodeId>) -> Option<NodeId> {
         let voters = self.members().voters;
         let me = self.config.node_id;
@@ -26,12 +28,13 @@ impl Replica {
             .progress()
             .into_iter()
             .filter(may_lead)
-            // Nobody counts as active right after raft has looked at that.
+            // Activity is only a preference, because Raft clears all activity flags at each quorum check.
             .max_by_key(|member| (member.recently_active, member.matched))?;
         self.transfer_leadership(best.id).ok().map(|()| best.id)
     }
 
-    /// As [`Self::pass_leadership_on`], but only to somebody who can take it at once: a witness may lead while nobody can.
+    /// Like [`Self::pass_leadership_on`], but considers only voters that have caught up. A witness may stay
+    /// the leader until there is one.
     pub fn pass_leadership_at_once(&mut self, avoid: &BTreeSet<NodeId>) -> Option<NodeId> {
         let voters = self.members().voters;
         let progress = self.progress();

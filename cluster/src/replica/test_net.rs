@@ -1,5 +1,5 @@
-//! Several replicas in one process on virtual time: a seeded transport that loses, doubles and delays, and logs that outlive
-//! a process.
+//! Test fixture that runs several replicas in one process in virtual time. A seeded transport drops,
+//! duplicates and delays messages, and the logs survive restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,18 +12,18 @@ use crate::ids::NodeId;
 use crate::log::{LogError, LogSizes, LogStore, MemoryLog, Recovery, SnapshotMeta};
 use crate::table::{RestoreError, TableImage};
 
-/// A log in memory that its next process finds again.
+/// An in-memory log that survives a restart of its node.
 #[derive(Clone, Debug)]
 pub(super) struct SharedLog(Arc<Mutex<Kept>>);
 
 #[derive(Debug)]
 struct Kept {
     log: MemoryLog,
-    /// `LogStore` lends out both.
+    /// Stored because `LogStore` returns it by reference.
     recovery: Recovery,
 }
 
-/// [`SharedLog`] as one process holds it.
+/// One process's handle to a [`SharedLog`].
 #[derive(Debug)]
 struct HeldLog {
     shared: SharedLog,
@@ -119,10 +119,10 @@ impl LogStore for HeldLog {
     }
 }
 
-/// From, to and the message.
+/// The sender, the receiver and the encoded message.
 type Sent = (u64, u64, Vec<u8>);
 
-/// What was sent and not taken off yet.
+/// Sent messages that have not been scheduled for delivery yet.
 #[derive(Clone, Debug, Default)]
 struct Wire(Arc<Mutex<Vec<Sent>>>);
 
@@ -142,7 +142,7 @@ impl Transport for Port {
     }
 }
 
-/// SplitMix64: the seed is all the randomness there is.
+/// A SplitMix64 generator. The seed determines the whole run.
 #[derive(Debug)]
 struct Random(u64);
 
@@ -155,21 +155,21 @@ impl Random {
     }
 }
 
-/// A group on virtual time, in steps of 1 ms.
+/// A cluster that runs in virtual time, in steps of 1 ms.
 pub(super) struct Net {
     nodes: BTreeMap<u64, Replica>,
     logs: BTreeMap<u64, SharedLog>,
     wire: Wire,
-    /// By the moment of arrival.
+    /// Messages in flight, keyed by arrival time.
     arriving: BTreeMap<(u64, u64), Sent>,
-    /// Cut off, though they run.
+    /// Nodes that run but are partitioned from all others.
     pub(super) cut: BTreeSet<u64>,
     random: Random,
-    /// Of a hundred messages; as many are doubled.
+    /// Percentage of messages that are lost. The same percentage is duplicated.
     pub(super) lost: u64,
-    /// Most messages take 1 ms, one in ten up to this.
+    /// The maximum delay of one message in ten. The others take 1 ms.
     pub(super) delay_ms: u64,
-    /// Octets of the largest message.
+    /// Size of the largest message so far, in bytes.
     pub(super) largest: usize,
     /// How many messages were sent to each node.
     pub(super) sent_to: BTreeMap<u64, u64>,
@@ -181,9 +181,9 @@ pub(super) struct Net {
     accepted: BTreeSet<u64>,
     unanswered: BTreeSet<u64>,
     replaced: BTreeSet<u64>,
-    /// The leaders by term: there is one.
+    /// The leader of each term, to check that there is only one.
     leaders: BTreeMap<u64, u64>,
-    /// The node that may end, and how it did.
+    /// The node that is expected to fail. `ended` stores its error.
     tolerated: Option<u64>,
     ended: Option<String>,
 }
@@ -218,7 +218,7 @@ impl Net {
         net
     }
 
-    /// Starts a process, on the log of its predecessor if there was one.
+    /// Starts a node, reusing its log if it has run before.
     pub(super) fn start(&mut self, id: u64, members: &[u64]) {
         self.boots += 1;
         let log = self.logs.entry(id).or_insert_with(|| SharedLog::new(30));
@@ -232,7 +232,7 @@ impl Net {
         self.nodes.insert(id, replica);
     }
 
-    /// The process ends; its log stays.
+    /// Kills a node's process, and keeps its log.
     pub(super) fn kill(&mut self, id: u64) {
         self.nodes.remove(&id).expect("it runs");
     }
@@ -252,7 +252,7 @@ impl Net {
         }
     }
 
-    /// Runs until it is so; how long that took, in ms.
+    /// Runs until the condition holds. Returns the elapsed milliseconds.
     pub(super) fn until(&mut self, what: &str, so: impl Fn(&Self) -> bool) -> u64 {
         let from = self.ms;
         while !so(self) {
@@ -284,7 +284,7 @@ impl Net {
             }
         }
         for (id, node) in &mut self.nodes {
-            // Ticks fall at another moment in each node.
+            // Each node ticks at a different offset.
             if (self.ms + id * 3).is_multiple_of(10) {
                 node.tick(now, Duration::ZERO).expect("ticks");
             }
@@ -338,7 +338,7 @@ impl Net {
         }
     }
 
-    /// Whom all that run and are not cut off follow.
+    /// Returns the leader, if all running, connected nodes agree on it.
     pub(super) fn leader(&self) -> Option<u64> {
         let mut reached = self.nodes.iter().filter(|(id, _)| !self.cut.contains(id));
         let leader = reached.clone().find(|(_, node)| node.leadership().is_self)?;
@@ -351,7 +351,7 @@ impl Net {
         self.leader().expect("just seen")
     }
 
-    /// As `elect`, of these alone: others may not belong to the group yet.
+    /// Runs until the nodes `ids` agree on a leader. Other nodes may not have joined yet.
     pub(super) fn until_leader_of(&mut self, ids: &[u64]) -> u64 {
         let leader = |net: &Self| {
             let leaders = ids.iter().map(|id| net.nodes[id].leadership().leader);
@@ -379,7 +379,7 @@ impl Net {
         self.logs.remove(&id);
     }
 
-    /// Runs until a message ends the node; how it says so.
+    /// Runs until a message causes a fatal error on the node. Returns the error text.
     pub(super) fn until_final(&mut self, id: u64) -> String {
         let from = self.ms;
         self.tolerated = Some(id);
@@ -406,7 +406,7 @@ impl Net {
         self.nodes.values().all(|node| node.members() == *members)
     }
 
-    /// Whether all have applied the same entries, and then their tables are the same.
+    /// Returns whether all nodes have the same applied index. If so, asserts that their tables are equal.
     pub(super) fn agree(&self) -> bool {
         let applied: BTreeSet<u64> = self.nodes.values().map(|node| node.table().applied()).collect();
         if applied.len() > 1 {
@@ -418,7 +418,8 @@ impl Net {
     }
 }
 
-/// How many messages node 1 drops, with an empty log and these first members, when node 2 of some lineage asks it for its vote.
+/// Sends a vote request from node 2, of generation `sender`, to a new node 1 with these initial members.
+/// Returns how many messages node 1 drops.
 pub(super) fn messages_dropped_by(members: &[u64], sender: super::Lineage) -> u64 {
     use prost::Message as _;
     use raft::eraftpb::{Message, MessageType};

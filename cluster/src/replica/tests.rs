@@ -1,4 +1,4 @@
-//! The driver over a log in memory and on disk.
+//! Tests of a standalone replica, with its log in memory and on disk.
 
 use std::time::Duration;
 
@@ -147,7 +147,7 @@ fn restarts_keep_the_table() {
     for boot in 1..=RESTARTS {
         let is_last = boot == RESTARTS;
         let log = DiskLog::open_with(folder.path(), options.clone()).expect("opens");
-        // It may have been finished when nobody was there any more to tell.
+        // The previous process may have finished a snapshot without reporting it.
         snapshots += usize::from(log.snapshot().index > 0);
         let mut replica = single(boot, log);
         for replica in [&mut replica, &mut steady] {
@@ -162,7 +162,8 @@ fn restarts_keep_the_table() {
             }
         }
         let mut outputs = drain(&mut replica);
-        // A thread of its own writes the snapshot; on a busy machine it may take longer than a process lives here.
+        // A background thread writes the snapshot. On a busy machine, that can take longer than one
+        // iteration.
         while is_last && snapshots + taken(&outputs) == 0 {
             std::thread::sleep(Duration::from_millis(1));
             replica.advance().expect("advances");
@@ -171,7 +172,7 @@ fn restarts_keep_the_table() {
         snapshots += taken(&outputs);
         assert_eq!(verdicts(&outputs), verdicts(&drain(&mut steady)));
         let mut steady_table = steady.table().clone();
-        // Each restart adds an entry of raft's own.
+        // Each restart adds an internal Raft entry.
         steady_table.skip_to(replica.table().applied());
         assert_eq!(steady_table.digest(), replica.table().digest(), "boot {boot}");
     }
@@ -269,7 +270,8 @@ fn compaction_leaves_in_the_files_only_what_the_table_has() {
     };
     let mut replica = single(1, log());
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
-    // The second is refused, since its ID is in use: only the log has it.
+    // The second command does not change the table, because its tunnel ID is in use. Only the log contains
+    // its name.
     for (token, name) in [(1, "in-the-table"), (2, "only-in-the-log")] {
         let mut tunnel = create(0x0301);
         tunnel.row.as_mut().expect("a row").host_name = name.into();

@@ -1,8 +1,9 @@
-//! The whole table on its way to a member that has been away for longer than the log reaches back.
+//! Streams a snapshot to a member that needs log entries which have already been compacted.
 //!
-//! It is encoded from the shared rows of one moment, part by part, as the receiver takes them, and built up there as
-//! they arrive: no message is large, nobody waits for the disk, and memory holds no second table. Parts go in order
-//! with a window, and again from the last one taken when nothing comes back.
+//! The sender encodes a point-in-time image chunk by chunk as the receiver acknowledges them, and the
+//! receiver builds the table as they arrive. No message is large, neither side waits for the disk, and no
+//! complete encoded copy is held in memory. Chunks are sent in order within a window. Without an
+//! acknowledgement, all unacknowledged chunks are resent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,32 +14,30 @@ use crate::ids::NodeId;
 use crate::peer::{SnapshotPart, SnapshotTaken};
 use crate::table::{ImageParts, Restore, RestoreError, Table, TableImage};
 
-/// Parts sent and not taken, of 256 KiB each.
+/// Maximum number of unacknowledged chunks, of 256 KiB each.
 const WINDOW: usize = 8;
-/// Ticks of 10 ms without an answer after which the parts are sent again, and after which the attempt is given up.
+/// Ticks of 10 ms without an acknowledgement after which the chunks are resent.
 const RESEND_TICKS: u32 = 20;
 const PATIENCE_TICKS: u32 = 200;
 
-/// A table being sent.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     transfer: u64,
     parts: ImageParts<Arc<TableImage>>,
-    /// Goes with the last part.
+    /// Raft's encoded snapshot message, which is sent with the last chunk.
     message: Vec<u8>,
-    /// The part that comes next; known in advance, to know which is the last.
+    /// The next chunk. It is encoded in advance, to detect the last one.
     upcoming: Option<Vec<u8>>,
     next: u64,
     untaken: VecDeque<SnapshotPart>,
     ticks: u32,
 }
 
-/// What became of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It goes on.
+    /// The transfer is in progress.
     Sending,
-    /// The receiver has all of it.
+    /// The receiver has acknowledged all chunks.
     Complete,
     /// The receiver no longer answers.
     Stuck,
@@ -58,7 +57,7 @@ impl Outgoing {
         }
     }
 
-    /// What may be sent now and was not yet.
+    /// Returns the new chunks that fit into the window.
     pub(super) fn fill(&mut self) -> Vec<SnapshotPart> {
         let mut fresh = Vec::new();
         while self.untaken.len() < WINDOW
@@ -79,7 +78,7 @@ impl Outgoing {
         fresh
     }
 
-    /// The receiver has the parts before `next`.
+    /// Handles an acknowledgement of all chunks before `taken.next`.
     pub(super) fn taken(&mut self, taken: SnapshotTaken) -> Progress {
         if taken.transfer != self.transfer {
             return Progress::Sending;
@@ -97,7 +96,7 @@ impl Outgoing {
         }
     }
 
-    /// 10 ms have passed: what is to be sent again.
+    /// Advances the timer by 10 ms. Returns the status and the chunks to resend.
     pub(super) fn tick(&mut self) -> (Progress, Vec<SnapshotPart>) {
         self.ticks += 1;
         if self.ticks > PATIENCE_TICKS {
@@ -111,24 +110,23 @@ impl Outgoing {
     }
 }
 
-/// A table being received.
 #[derive(Debug)]
 pub(super) struct Incoming {
     from: NodeId,
     transfer: u64,
     next: u64,
-    /// `None`: it is complete, and only answers are still given.
+    /// `None` once the transfer is complete. Duplicate chunks are then still acknowledged.
     restore: Option<Box<Restore>>,
 }
 
-/// A table that came, and raft's message about it.
+/// A completely received table, with Raft's snapshot message.
 #[derive(Debug)]
 pub(super) struct Arrived {
     pub(super) table: Box<Table>,
     pub(super) message: Message,
 }
 
-/// Why a part was not taken.
+/// Why a snapshot chunk was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PartError {
     #[error(transparent)]
@@ -140,7 +138,8 @@ pub(super) enum PartError {
 }
 
 impl Incoming {
-    /// Takes a part. A new transfer takes the place of an older one; the answer is for its sender.
+    /// Handles a chunk. A new transfer replaces the current one. Returns the acknowledgement to send, and the
+    /// table once it is complete.
     pub(super) fn take(
         current: &mut Option<Self>,
         from: NodeId,
@@ -194,7 +193,7 @@ mod tests {
     use super::*;
     use crate::testing::{Bench, create};
 
-    /// A table of about thirty parts, and a message that stands for raft's.
+    /// Returns a sender for a table of about thirty chunks with a dummy Raft message, and the table's digest.
     fn outgoing() -> (Outgoing, u64) {
         let mut bench = Bench::new();
         for id in 0x0300..0x031e {

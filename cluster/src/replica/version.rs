@@ -1,7 +1,7 @@
 //! Raises the table version when every member supports a newer one, up to a ceiling.
 //!
-//! The ceiling lets an upgrade be rolled back. It applies only to this automatic step: a caller passes it by proposing a
-//! [`Raise`] itself, after it has made sure that every member supports that version.
+//! The ceiling lets an upgrade be rolled back. It applies only to this automatic step. A caller can exceed it
+//! by proposing a [`Raise`] directly, after checking that every member supports that version.
 
 use super::Replica;
 use crate::commands::Raise;
@@ -18,18 +18,21 @@ pub enum VersionCeiling {
     Unlimited,
     /// Up to this version.
     At(u32),
-    /// For a new table: the first step is unlimited, and later steps go up to this version. If the cluster is founded with
-    /// a member of an older release, the upgrade of that member can thus be rolled back like any other.
+    /// For a new table: the first step is unlimited, and later steps go up to this version. If the cluster is
+    /// founded with a member of an older release, the upgrade of that member can thus be rolled back like any
+    /// other.
     AfterFirstRaise(u32),
 }
 
 impl Replica {
-    /// Sets the ceiling for the times when this replica leads. Call it before the first tick or proposal.
+    /// Sets the ceiling that applies while this replica is the leader. Call it before the first tick or
+    /// proposal.
     pub fn set_version_ceiling(&mut self, ceiling: VersionCeiling) {
         self.ceiling = ceiling;
     }
 
-    /// Runs as soon as this replica leads, and then once a second.
+    /// Proposes a higher table version if possible. Runs when this replica becomes the leader, and then once
+    /// a second.
     pub(super) fn raise_version(&mut self) {
         let current = self.table.version();
         let ceiling = match self.ceiling {

@@ -1,4 +1,5 @@
-//! Judging commands: lives of tunnels, table time. Ownership of groups is in `ownership`, changes of a tunnel in `change`.
+//! Validates and applies the commands of a log entry, including tunnel creation and removal, fencing and
+//! table time. Group ownership is in `ownership`, and `ChangeTunnel` is in `change`.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use crate::panics;
 use crate::records::{TimersRow, TunnelRow, TunnelState};
 
 impl Table {
-    /// Judges the commands of the log entry `index`, in order. One verdict a command; effects are appended.
+    /// Applies the commands of the log entry `index` in order. Returns one result per command, and appends to
+    /// `effects`.
     pub fn apply(&mut self, index: u64, batch: CommandBatch, effects: &mut Vec<Effect>) -> Vec<Verdict> {
         self.apply_extended(index, batch.into(), effects)
     }
@@ -54,7 +56,7 @@ impl Table {
         verdicts
     }
 
-    /// Notes a log entry that carries no commands.
+    /// Advances the applied index past a log entry without commands.
     pub fn skip_to(&mut self, index: u64) {
         self.applied = self.applied.max(index);
     }
@@ -94,7 +96,7 @@ impl Table {
         }
     }
 
-    /// Whether the command may carry the extension changes that it has.
+    /// Checks that the command and the table version allow the attached extension changes.
     pub(crate) fn check_extensions(&self, command: &ExtendedCommand) -> Result<(), Refusal> {
         match command.kind {
             _ if command.extensions.is_empty() => Ok(()),
@@ -125,7 +127,8 @@ impl Table {
         {
             return Err(Refusal::IdResting(id.get()));
         }
-        // Of a tunnel that we open the peer has no id yet, and it never asks for it twice.
+        // An outbound tunnel has no key: the peer's tunnel ID is not known yet, and there is no duplicate
+        // SCCRQ to detect.
         let key = peer_key(&row);
         if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= ONWARD_FROM) {
             return Err(Refusal::Malformed("no peer"));
@@ -174,7 +177,8 @@ impl Table {
         Ok(())
     }
 
-    /// Only a tombstone whose time is over can go. One that is gone already was removed by the same command.
+    /// Removes a closed tunnel whose deadline has passed. A missing tunnel is accepted, because the command
+    /// may be a duplicate.
     fn remove_tunnel(&mut self, remove: &RemoveTunnel, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let Some(id) = tunnel_id(remove.tunnel_id) else {
             return Err(Refusal::NoTunnel(remove.tunnel_id));
@@ -199,13 +203,13 @@ impl Table {
         Ok(())
     }
 
-    /// The time that has passed before a tick in addition to its `step`.
+    /// Returns how much time passed before a tick without being included in its `step`.
     fn missed_before(&self, tick: &Tick, step: u64) -> u64 {
         match self.version {
             ..ELAPSED_FROM => 0,
             ELAPSED_FROM..RIDE_THROUGH_FROM => tick.missed_ms,
-            // A leader whose disk has stalled stays in office, and reports the stall as one long step. A former and a new
-            // leader may both report the same outage, so the wall clock bounds the sum.
+            // A leader whose disk has stalled remains the leader, and reports the stall as one long step. A
+            // former and a new leader may both report the same outage, so the wall clock bounds the sum.
             RIDE_THROUGH_FROM.. => {
                 let stalled = tick.now_ms.saturating_sub(self.now_ms) - step;
                 let by_wall_clock = tick.unix_s.saturating_sub(self.unix_s).saturating_mul(1_000);
@@ -226,7 +230,8 @@ impl Table {
         self.unix_s = tick.unix_s;
         let now_ms = self.now_ms;
         self.resting.retain(|_, since| !id_rested(*since, now_ms));
-        // Here, once a step, and not with each change: a busy tunnel has thousands of resting ids.
+        // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in
+        // hold-down.
         for tunnel in self.tunnels.values_mut() {
             if tunnel.resting.values().any(|since| id_rested(*since, now_ms)) {
                 Arc::make_mut(tunnel)
@@ -236,7 +241,8 @@ impl Table {
         }
     }
 
-    /// The version never falls. One that this program does not know stops the replica before it comes here.
+    /// Raises the table version, which never decreases. An unsupported version stops the replica before it
+    /// gets here.
     fn raise(&mut self, raise: &Raise) -> Result<(), Refusal> {
         if raise.version > COMMAND_VERSION {
             return Err(Refusal::Malformed("unsupported session table version"));
@@ -268,7 +274,8 @@ impl Table {
         self.finalize(backdated.finalize.unwrap_or_default())
     }
 
-    /// An older program knows the command not at all.
+    /// Stores the final traffic counters of Stops. Older table versions refuse the command as unknown, as an
+    /// older binary does.
     fn finalize(&mut self, finalize: Finalize) -> Result<(), Refusal> {
         if self.version < TRAFFIC_FINAL_FROM {
             return Err(Refusal::Malformed("unknown command"));
@@ -293,13 +300,14 @@ impl Table {
         Ok((id, tunnel))
     }
 
-    /// A tunnel that was found before. Copied first where a snapshot still shares it.
+    /// Returns a tunnel that must exist. Copies it first if a snapshot still shares it.
     pub(super) fn tunnel_mut(&mut self, id: TunnelId) -> &mut Tunnel {
         Arc::make_mut(self.tunnels.get_mut(&id).expect("looked up by the caller"))
     }
 
-    /// Tunnels are their owner's. Whoever proposes under a life knows whose it is: an epoch has one owner. So this refuses nobody
-    /// who does as he should, and a life that was read off the table, not earned, is of no use to anybody else.
+    /// Refuses tunnel commands from any node but the owner. Each epoch has one owner, so a correct proposer
+    /// is never affected. The check stops another node from using a generation that it has merely read from
+    /// the table.
     fn check_proposer(&self, origin: u64, command: &ExtendedCommand) -> Result<(), Refusal> {
         let tunnel = match &command.kind {
             Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),
@@ -308,7 +316,7 @@ impl Table {
             Some(Kind::RemoveTunnel(remove)) => remove.tunnel_id,
             _ => return Ok(()),
         };
-        // What has no sensible id is refused for that.
+        // An invalid tunnel ID is refused later, with a more specific error.
         let Some(id) = tunnel_id(tunnel).filter(|_| self.version >= PROPOSER_CHECKED_FROM) else {
             return Ok(());
         };
@@ -319,7 +327,7 @@ impl Table {
         }
     }
 
-    /// The life belongs to the epoch of the tunnel's group.
+    /// Checks that the generation belongs to the current epoch of the tunnel's group.
     fn check_epoch(&self, id: TunnelId, life: Life) -> Result<(), Refusal> {
         let group = self.ownership(id.group());
         let current = Life::first_of(group.epoch);
@@ -329,7 +337,7 @@ impl Table {
         }
     }
 
-    /// The life is the one that may change the row.
+    /// Checks that `life` is the generation that may change the row.
     pub(super) fn check_life(&self, row: &TunnelRow, life: Life) -> Result<(), Refusal> {
         let current = self.current_life(row);
         match life == current || is_planted(Bug::EpochUnchecked) {
@@ -356,7 +364,7 @@ fn changed_user(effect: &Effect) -> Option<&[u8]> {
     }
 }
 
-/// The same creation, come twice, is accepted; any other finds the id taken.
+/// Accepts a duplicate of the command that created `row`. Refuses any other, because the tunnel ID is in use.
 fn already_created(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), Refusal> {
     let same = row.life == life
         && row.created_ms == asked.created_ms
@@ -370,7 +378,7 @@ fn already_created(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), 
     }
 }
 
-/// The tunnel's own list after a command's extension changes.
+/// Returns the tunnel's extension list after a command's changes.
 pub(super) fn tunnel_extensions(
     before: &Extensions,
     changes: &[ExtensionChange],
@@ -389,7 +397,7 @@ fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
     super::sequence::check(row)
 }
 
-/// Bounds the row but for its queued messages, which have bounds of their own.
+/// Checks the size of the row without its queued messages, which have their own limits.
 pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
     let queued: usize = row
         .unacknowledged
@@ -406,7 +414,7 @@ pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
     }
 }
 
-/// By which a peer's request is known again; `None` for a tunnel that we open.
+/// Returns the key that identifies a retransmitted SCCRQ, or `None` for an outbound tunnel.
 pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerKey> {
     if row.initiator() == Initiator::Local {
         return None;
@@ -420,7 +428,7 @@ pub(super) fn id_rested(since_ms: u64, now_ms: u64) -> bool {
     now_ms >= rested_from(since_ms)
 }
 
-/// From when on an id may be given again that has rested since.
+/// Returns when an ID that was released at `since_ms` may be reused.
 pub(super) fn rested_from(since_ms: u64) -> u64 {
     since_ms + ID_REST_MS + TABLE_TIME_STEP_MS
 }

@@ -1,4 +1,5 @@
-//! Judging a change of a tunnel: the revision gate, the tunnel's own fields, then its sessions (in `stage`).
+//! Applies `ChangeTunnel`: checks the revision, updates the tunnel's fields, and then changes its sessions
+//! (in `stage`).
 
 use std::sync::Arc;
 
@@ -12,10 +13,10 @@ use crate::limits::SESSION_CHANGES_MAX;
 use crate::records::{TunnelRow, TunnelState};
 
 impl Table {
-    /// All of the change is made, or nothing of it.
+    /// Applies a change atomically.
     ///
-    /// The same life and a revision not above the row's is a resubmission of what was accepted: accepted again,
-    /// without effect.
+    /// A change with the current generation and a revision up to the row's is a resubmission. It is accepted
+    /// again, without effect.
     pub(super) fn change_tunnel(
         &mut self,
         mut change: ChangeTunnel,
@@ -45,7 +46,7 @@ impl Table {
         Ok(())
     }
 
-    /// The row that follows, but for its sessions.
+    /// Returns the tunnel's row after the change. Sessions are handled separately.
     fn successor(&self, before: &TunnelRow, change: &mut ChangeTunnel) -> Result<TunnelRow, Refusal> {
         let (revision, current) = (change.revision, before.revision);
         if revision.saturating_sub(current) > 1 {

@@ -1,7 +1,8 @@
-//! Which lines owe how many accounting records, so that where there is no room for all the one that owes most loses first: a line that dials without
-//! end fills the outbox with its own records, and the others keep theirs.
+//! Chooses which pending accounting record to drop when the outbox is full.
 //!
-//! Derived from the records alone, so all members choose the same.
+//! The subscriber line with the most pending records loses its oldest one. A line that redials endlessly thus
+//! displaces only its own records. The index is derived only from the records, so all members choose the same
+//! one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,12 +10,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::outbox::Owed;
 
-/// See the module.
+/// The pending accounting records, indexed by subscriber line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Debts {
-    /// The numbers of each line's records.
+    /// The sequence numbers of each line's records.
     lines: BTreeMap<u64, BTreeSet<u64>>,
-    /// The lines by how many they owe; of several with as many the one with the oldest record comes last.
+    /// The lines, sorted by their number of records. On a tie, the line with the oldest record sorts last.
     sizes: BTreeSet<(usize, Reverse<u64>, u64)>,
 }
 
@@ -27,7 +28,7 @@ impl Debts {
         self.change(owed, |records| records.remove(&owed.sequence));
     }
 
-    /// The oldest record of the line that owes most.
+    /// Returns the oldest record of the line with the most records.
     pub(super) fn first_to_go(&self) -> Option<u64> {
         self.sizes.last().map(|(_, Reverse(oldest), _)| *oldest)
     }
@@ -47,7 +48,8 @@ impl Debts {
     }
 }
 
-/// Who has the same LAC, number and user name. The hasher without a key gives the same at each member.
+/// Identifies a subscriber line by hashing the LAC address, calling number and user name. The hasher has no
+/// random key, so all members get the same value.
 fn line(owed: &Owed) -> u64 {
     let mut hasher = DefaultHasher::new();
     let lac = owed.peer.as_ref().map(|peer| &peer.ip);

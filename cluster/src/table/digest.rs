@@ -1,15 +1,15 @@
-//! A number that two tables share if they hold the same.
+//! A checksum of the table's contents, for comparing replicas.
 
 use std::convert::Infallible;
 
 use super::Table;
 
-/// FNV-1a: not against an adversary, only to compare replicas and to find a replay that went another way.
+/// FNV-1a is not cryptographic, but is enough to compare replicas and to detect a diverging replay.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 impl Table {
-    /// The same for tables with the same content, whatever way they got there.
+    /// Returns a checksum that depends only on the table's contents, not on its history.
     pub fn digest(&self) -> u64 {
         let mut digest = FNV_OFFSET;
         let hashed: Result<(), Infallible> = self.image().encode(|part| {

@@ -1,7 +1,7 @@
-//! The table at one moment, for a snapshot that is written while the table moves on.
+//! Takes a point-in-time image of the table, and encodes it as a snapshot while the table keeps changing.
 //!
-//! Taking an image copies references to rows, not rows. It is encoded in parts of bounded size, by whatever
-//! thread has the time; the parts one after the other are one encoded `TableSnapshot`.
+//! Taking an image copies only references to rows. Any thread can encode the image, in chunks (parts) of
+//! bounded size. The concatenated chunks form one encoded `TableSnapshot`.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,13 +19,13 @@ use crate::records::{SessionRow, TunnelRow};
 use crate::snapshot;
 use crate::timers::Timers;
 
-/// A part is closed once it holds this many octets of rows.
+/// A chunk is complete once it holds this many bytes of rows.
 const PART_OCTETS: usize = 256 * 1024;
 
-/// Of a snapshot that programs know which know nothing of generations.
+/// The snapshot version without a cluster generation, which older binaries can read.
 const SNAPSHOT_VERSION_PLAIN: u32 = 1;
 
-/// The table at one moment.
+/// A point-in-time copy of the table, which shares its rows.
 #[derive(Clone, Debug)]
 pub struct TableImage {
     head: snapshot::TableSnapshot,
@@ -35,7 +35,7 @@ pub struct TableImage {
 }
 
 impl Table {
-    /// The table as it is now.
+    /// Takes an image of the current table.
     pub fn image(&self) -> TableImage {
         let head = snapshot::TableSnapshot {
             version: match self.generation {
@@ -81,17 +81,17 @@ impl Table {
 }
 
 impl TableImage {
-    /// The log index that the image contains.
+    /// Returns the last log index that the image includes.
     pub fn applied(&self) -> u64 {
         self.head.applied
     }
 
-    /// Encodes the image and hands out its parts in order, until `emit` fails.
+    /// Encodes the image and calls `emit` for each chunk in order. Stops at the first error.
     pub fn encode<E>(&self, mut emit: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         ImageParts::new(self).try_for_each(|part| emit(&part))
     }
 
-    /// Encodes the tunnels behind `after` until there is a part of them; the last one encoded.
+    /// Encodes the tunnels that follow `after`, until a chunk is full. Returns the last encoded tunnel.
     fn some_tunnels(&self, after: Option<TunnelId>, parts: &mut VecDeque<Vec<u8>>) -> Option<TunnelId> {
         let behind = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let mut part = Part::new(parts);
@@ -131,7 +131,7 @@ impl TableImage {
     }
 }
 
-/// The parts of an image, encoded as they are asked for.
+/// An iterator that encodes the chunks of an image on demand.
 #[derive(Debug)]
 pub struct ImageParts<I> {
     image: I,
@@ -139,11 +139,11 @@ pub struct ImageParts<I> {
     ready: VecDeque<Vec<u8>>,
 }
 
-/// What comes next.
+/// The section of the snapshot to encode next.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     Head,
-    /// The tunnels behind this one.
+    /// The tunnels after this ID.
     Tunnels(Option<TunnelId>),
     /// The released addresses and then the accounting records, from this position on.
     Rest(usize),
@@ -151,7 +151,7 @@ enum Stage {
 }
 
 impl<I: Borrow<TableImage>> ImageParts<I> {
-    /// From the first part on.
+    /// Creates an iterator that starts at the first chunk.
     pub fn new(image: I) -> Self {
         Self {
             image,
@@ -188,7 +188,7 @@ impl<I: Borrow<TableImage>> Iterator for ImageParts<I> {
     }
 }
 
-/// Collects rows until they are enough for a part.
+/// Collects rows until they fill a chunk.
 struct Part<'a> {
     snapshot: snapshot::TableSnapshot,
     octets: usize,
@@ -204,7 +204,8 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The row goes first; sessions that no longer fit in the part go on in the next one, without the row.
+    /// Adds a tunnel's row and then its sessions. Sessions that do not fit continue in the next chunk,
+    /// without the row.
     fn tunnel(&mut self, tunnel: &Tunnel) {
         let row = TunnelRow::clone(&tunnel.row);
         let extensions = tunnel.extensions.entries().to_vec();
@@ -252,8 +253,9 @@ impl<'a> Part<'a> {
     }
 }
 
-/// After a mass disconnect there are a million, and the table waits. Each clone would wait for its own cache miss, whereas
-/// the misses of plain loads overlap.
+/// Clones many `Arc`s, prefetching them in batches. After a mass disconnect there can be a million, and the
+/// table is blocked meanwhile. Each clone would wait for its own cache miss, whereas the misses of plain
+/// loads overlap.
 fn clone_all<T>(items: &[&Arc<T>]) -> Vec<Arc<T>> {
     let mut clones = Vec::with_capacity(items.len());
     for batch in items.chunks(64) {

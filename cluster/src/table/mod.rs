@@ -1,10 +1,11 @@
 //! The session table: a deterministic state machine.
 //!
-//! [`Table::apply`] judges the commands of one log entry in order, each by itself. It reads no clock and draws no
-//! number: whatever it decides follows from the table and the commands alone, so every node decides alike. It
-//! never panics: a command that makes no sense is refused.
+//! [`Table::apply`] accepts or refuses each command of a log entry separately, in order. It uses no clock and
+//! no random numbers, so its results depend only on the table and the commands, and are the same on every
+//! node. It refuses an invalid command instead of panicking.
 //!
-//! Rows are shared (`Arc`) between the table, its effects and a snapshot being written, and copied when changed.
+//! The table shares its rows (`Arc`) with effects and with snapshots that are being written, and copies them
+//! on write.
 
 mod apply;
 mod change;
@@ -47,38 +48,39 @@ use crate::ids::{Epoch, Life, NodeId};
 use crate::records::{Prefix, SessionRow, TunnelRow};
 use crate::timers::Timers;
 
-/// Who owns a group of tunnels.
+/// The owner of a tunnel group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ownership {
-    /// The node; 0: nobody yet.
+    /// The owner node, or 0 if the group has never had one.
     pub owner: NodeId,
-    /// Counts the takings.
+    /// Counts the changes of ownership.
     pub epoch: Epoch,
-    /// Which process of the owner took it.
+    /// The start count of the owner's process that took the group.
     pub incarnation: u64,
 }
 
-/// A tunnel and what belongs to it.
+/// A tunnel's row, extension list and sessions.
 #[derive(Clone, Debug)]
 pub struct Tunnel {
     pub(crate) row: Arc<TunnelRow>,
     pub(crate) extensions: Extensions,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
-    /// Session ids given back, with the table time of that.
+    /// Session IDs in hold-down, each with the table time of its release.
     pub(crate) resting: BTreeMap<SessionId, u64>,
 }
 
-/// A session and what the table itself notes about it.
+/// A session's row, together with the table's bookkeeping for it.
 #[derive(Clone, Debug)]
 pub struct Session {
     pub(crate) row: Arc<SessionRow>,
     pub(crate) extensions: Extensions,
-    /// The row as it was when last open, while a Start is not yet followed by its Stop.
+    /// The last version of the row in which the session was open. Set between the Accounting Start and Stop.
     pub(crate) accounted: Option<Arc<SessionRow>>,
     pub(crate) replaced: bool,
 }
 
-/// Names a tunnel before it has an id of ours that the peer knows: address, port and the peer's tunnel id.
+/// Identifies a tunnel until the peer has received the local tunnel ID: the peer's address, port and tunnel
+/// ID.
 type PeerKey = (SocketAddr, u32);
 
 /// The session table.
@@ -95,12 +97,12 @@ pub struct Table {
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
-    /// Tunnel ids given back, with the table time of that.
+    /// Tunnel IDs in hold-down, each with the table time of its release.
     resting: BTreeMap<TunnelId, u64>,
     outbox: outbox::Outbox,
-    /// Derived from the rows, but for the releases.
+    /// The address index. Except for released addresses, it is derived from the rows.
     spans: spans::Spans,
-    /// Derived from the rows.
+    /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerKey, TunnelId>,
     /// Derived from the rows.
     session_count: usize,
@@ -140,12 +142,14 @@ impl Table {
         self.applied
     }
 
-    /// Table time in milliseconds.
+    /// Returns the table time in milliseconds. This replicated clock advances only through the leader's
+    /// ticks.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// Table time, and the time in which it stood still because nobody led, in milliseconds: by this one sessions last.
+    /// Returns the table time plus all time spent without a leader, in milliseconds. Session durations use
+    /// this clock.
     pub fn elapsed_ms(&self) -> u64 {
         self.now_ms.saturating_add(self.missed_ms)
     }
@@ -155,19 +159,19 @@ impl Table {
         self.unix_s
     }
 
-    /// The version of commands and rows that all members know. What a later version brought is not to be written yet: the others
-    /// would drop it, and their tables would differ.
+    /// Returns the table version, which all members support. Fields of later versions must not be written
+    /// yet: older members would drop them, and the tables would diverge.
     pub fn version(&self) -> u32 {
         self.version
     }
 
-    /// Which cluster the table belongs to: 0 until one of its nodes is made a cluster anew ([`crate::replica::Survivor`]), and
-    /// more each time. Members of two generations never work together.
+    /// Returns the cluster generation. It starts at 0 and increases with each recovery
+    /// ([`crate::replica::Survivor`]). Members of different generations never cooperate.
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Goes on as the table of a cluster that is made anew, as if by the entry at `index`.
+    /// Starts a new cluster generation during recovery, as if by the log entry at `index`.
     pub(crate) fn begin_generation(&mut self, generation: u64, index: u64) {
         self.generation = generation;
         self.skip_to(index);
@@ -178,29 +182,30 @@ impl Table {
         self.timers
     }
 
-    /// Who owns a group.
+    /// Returns the owner and epoch of a group.
     pub fn ownership(&self, group: Group) -> Ownership {
         self.groups[group.index()]
     }
 
-    /// What the next process of `node` calls itself in `Take`.
+    /// Returns the incarnation (process start count) that the next process of `node` must use in `Take`.
     pub fn next_incarnation(&self, node: NodeId) -> u64 {
         self.incarnations
             .get(&node)
             .map_or(1, |incarnation| incarnation.saturating_add(1))
     }
 
-    /// The newest process of `node` that the table knows; `None`: it never took part as an owner.
+    /// Returns the newest registered incarnation (process start count) of `node`, or `None` if it has never
+    /// registered.
     pub fn incarnation(&self, node: NodeId) -> Option<u64> {
         self.incarnations.get(&node).copied()
     }
 
-    /// The nodes of which the table knows that they have run, in order.
+    /// Returns the nodes that have ever registered with `Take`, sorted by ID.
     pub fn known_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.incarnations.keys().copied()
     }
 
-    /// The groups of a node, in order; of node 0: those that nobody owns.
+    /// Returns the groups that `node` owns, in ascending order. Node 0 gives the unowned groups.
     pub fn groups_of(&self, node: NodeId) -> impl Iterator<Item = Group> + '_ {
         let groups = Group::all().zip(&self.groups);
         groups
@@ -213,7 +218,7 @@ impl Table {
         self.tunnels.get(&tunnel).map(|tunnel| &**tunnel)
     }
 
-    /// From now on an address is not looked for before it is given: a mistake, for the simulation to find.
+    /// Disables the check for address conflicts. The simulation must detect this planted bug.
     pub(crate) fn leave_addresses_unchecked(&mut self, unchecked: bool) {
         self.spans.unchecked = unchecked;
     }
@@ -222,12 +227,12 @@ impl Table {
         self.spans.unchecked
     }
 
-    /// All tunnels, by id.
+    /// Returns all tunnels, sorted by ID.
     pub fn tunnels(&self) -> impl Iterator<Item = (TunnelId, &Tunnel)> {
         self.tunnels.iter().map(|(id, tunnel)| (*id, &**tunnel))
     }
 
-    /// The tunnels of a group, by id.
+    /// Returns the tunnels of a group, sorted by ID.
     pub fn tunnels_of(&self, group: Group) -> impl Iterator<Item = (TunnelId, &Tunnel)> {
         let first = TunnelId::new(u16::from(group.get()) << 8)
             .or(TunnelId::new(1))
@@ -243,14 +248,15 @@ impl Table {
         self.tunnel(tunnel)?.session(session)
     }
 
-    /// Ids of tunnels that are gone, with the table time in milliseconds from which on each may be given again.
+    /// Returns the tunnel IDs in hold-down, each with the table time in milliseconds from which it may be
+    /// reused.
     pub fn resting_tunnels(&self) -> impl Iterator<Item = (TunnelId, u64)> + '_ {
         self.resting
             .iter()
             .map(|(id, since_ms)| (*id, apply::rested_from(*since_ms)))
     }
 
-    /// Number of tunnels, tombstones among them.
+    /// Returns the number of tunnels, including closed ones (tombstones).
     pub fn tunnel_count(&self) -> usize {
         self.tunnels.len()
     }
@@ -260,7 +266,8 @@ impl Table {
         self.session_count
     }
 
-    /// The life that may change a tunnel: the row's, or the one that its group's epoch began with.
+    /// Returns the generation that may change a tunnel: the row's, or the first of the group's current epoch
+    /// if that is higher.
     pub fn current_life(&self, row: &TunnelRow) -> Life {
         let epoch = row
             .id()
@@ -273,15 +280,16 @@ impl Table {
         self.half_open.get(&(peer, u32::from(peer_tunnel.get()))).copied()
     }
 
-    /// The session that an address or a prefix around it is assigned to.
+    /// Returns the session that is assigned this address, or a prefix that contains it.
     pub fn holder(&self, address: IpAddr) -> Option<(TunnelId, SessionId)> {
         self.spans
             .holder(address)
             .map(|holder| (holder.tunnel, holder.session))
     }
 
-    /// Single addresses given back and not given out again, the longest ago first: the address, for how many more milliseconds
-    /// of table time it rests for all but its last user, and who that was.
+    /// Returns the released single addresses that have not been reassigned, oldest first. Each item has the
+    /// address, its remaining hold-down in milliseconds of table time, and its last user, who is exempt from
+    /// the hold-down.
     pub fn released(&self) -> impl Iterator<Item = (IpAddr, u64, Arc<[u8]>)> + '_ {
         self.spans.releases().filter_map(|release| {
             let single = release.span.first == release.span.last;
@@ -290,7 +298,7 @@ impl Table {
         })
     }
 
-    /// As [`Self::released`], of IPv6 prefixes.
+    /// Like [`Self::released`], but for IPv6 prefixes.
     pub fn released_prefixes(&self) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
         let prefixes = self
             .spans
@@ -305,39 +313,39 @@ impl Table {
         })
     }
 
-    /// See [`crate::replica::Replica::compact`].
+    /// Erases the names of the last users of released addresses; see [`crate::replica::Replica::compact`].
     pub(crate) fn erase_last_users(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
         self.spans.erase_users(self.now_ms, |user, age_ms| {
             erases(user, Duration::from_millis(age_ms))
         });
     }
 
-    /// Accounting records owed, oldest first.
+    /// Returns the pending accounting records, oldest first.
     pub fn outbox(&self) -> impl Iterator<Item = &Arc<Owed>> {
         self.outbox.records().values()
     }
 
-    /// Those from the number `first` on.
+    /// Returns the pending accounting records from sequence number `first` on.
     pub fn outbox_from(&self, first: u64) -> impl Iterator<Item = &Arc<Owed>> {
         self.outbox.records().range(first..).map(|(_, owed)| owed)
     }
 
-    /// How many there are.
+    /// Returns the number of pending accounting records.
     pub fn outbox_len(&self) -> usize {
         self.outbox.records().len()
     }
 
-    /// The number that the next one gets; 0: this table never owed any.
+    /// Returns the sequence number of the next accounting record. It is 0 if the table has never had one.
     pub fn next_owed(&self) -> u64 {
         self.outbox.next
     }
 
-    /// One accounting record owed.
+    /// Returns the pending accounting record with this sequence number.
     pub fn owed(&self, sequence: u64) -> Option<&Arc<Owed>> {
         self.outbox.records().get(&sequence)
     }
 
-    /// Accounting records that were dropped because the outbox was full, since the table began.
+    /// Returns the total number of accounting records that were dropped because the outbox was full.
     pub fn accounting_dropped(&self) -> u64 {
         self.outbox.dropped
     }
@@ -371,28 +379,28 @@ impl Tunnel {
             .map(|(id, session)| (*id, &session.row, &session.extensions))
     }
 
-    /// All session rows, by id.
+    /// Returns all session rows, sorted by ID.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>)> {
         self.sessions.iter().map(|(id, session)| (*id, &session.row))
     }
 
-    /// How many there are.
+    /// Returns the number of sessions in the tunnel.
     pub fn session_count(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Session ids given back and not rested yet, with the table time of that.
+    /// Returns the session IDs in hold-down, each with the table time of its release.
     pub fn resting_sessions(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         self.resting.iter().map(|(id, since_ms)| (*id, *since_ms))
     }
 
-    /// Sessions whose place another one took and that are still to be removed.
+    /// Returns the sessions that a newer session has replaced, and that still have to be removed.
     pub fn replaced_sessions(&self) -> impl Iterator<Item = SessionId> + '_ {
         let replaced = self.sessions.iter().filter(|(_, session)| session.replaced);
         replaced.map(|(id, _)| *id)
     }
 
-    /// Whether another session of the same user took this one's place, so that it is only to be removed.
+    /// Returns whether a newer session has replaced this one, which can then only be removed.
     pub fn is_replaced(&self, session: SessionId) -> bool {
         self.sessions
             .get(&session)

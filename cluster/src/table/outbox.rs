@@ -1,7 +1,8 @@
-//! Accounting records owed: they outlive their session and are delivered at least once.
+//! The outbox of pending RADIUS accounting records, which outlive their session and are delivered at least
+//! once.
 //!
-//! A session's traffic is counted off the log. Only its last figure comes here, once for each session: nobody else would have it
-//! should the server be dead for a day and the nodes restarted meanwhile.
+//! Traffic is counted outside the Raft log. Only a session's final counters are stored here, once. They would
+//! otherwise be lost if the nodes restarted during a long outage of the RADIUS server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,16 +16,16 @@ use crate::commands::{FinalTraffic, StopTime};
 use crate::limits::{MOST_OWED_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
 
-/// A Start or Stop owed to the accounting server.
+/// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Owed {
-    /// Ascending; names the record for `Acknowledge`.
+    /// An increasing number that identifies the record in `Acknowledge`.
     pub sequence: u64,
     /// Start or Stop.
     pub kind: AccountingKind,
     /// Table time of the event, in milliseconds.
     pub event_ms: u64,
-    /// The same by the table's elapsed time; 0 below version 6.
+    /// The table's elapsed time at the event, in milliseconds; 0 before table version 6.
     pub event_elapsed_ms: u64,
     /// Wall clock of the event in seconds since 1970, for Event-Timestamp.
     pub event_unix_s: u64,
@@ -36,17 +37,17 @@ pub struct Owed {
     pub host_name: Vec<u8>,
     /// Name of the LAC profile.
     pub profile: String,
-    /// The session as it was.
+    /// The session's row at the time of the event.
     pub session: Arc<SessionRow>,
     /// Acct-Terminate-Cause (RFC 2866 §5.10) of a Stop.
     pub terminate_cause: u32,
-    /// Ours in the tunnel, for Tunnel-Server-Endpoint.
+    /// The local tunnel address, for Tunnel-Server-Endpoint.
     pub local: Option<SocketAddress>,
-    /// Of a Stop, once it is final.
+    /// The final traffic counters of a Stop, once they are known.
     pub traffic: Option<Traffic>,
 }
 
-/// An event that is owed once its change is accepted.
+/// A Start or Stop that enters the outbox if its change is accepted.
 #[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) kind: AccountingKind,
@@ -54,7 +55,7 @@ pub(crate) struct Event {
     pub(crate) terminate_cause: u32,
 }
 
-/// When an event was, by the table's clocks.
+/// The time of an event on each of the table's clocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) now_ms: u64,
@@ -62,7 +63,7 @@ pub(crate) struct Moment {
     pub(crate) unix_s: u64,
 }
 
-/// The records owed, oldest first.
+/// The pending accounting records, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     records: BTreeMap<u64, Arc<Owed>>,
@@ -72,7 +73,8 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Adds a record and returns its number. `local` is None where a member may not know the field.
+    /// Adds a record and returns its sequence number. `local` is `None` while the table version is too old
+    /// for that field.
     pub(crate) fn push(
         &mut self,
         event: Event,
@@ -102,7 +104,7 @@ impl Outbox {
         sequence
     }
 
-    /// A record with its number.
+    /// Inserts a record that already has a sequence number.
     pub(crate) fn insert(&mut self, owed: Owed) {
         self.debts.add(&owed);
         self.records.insert(owed.sequence, Arc::new(owed));
@@ -114,8 +116,9 @@ impl Outbox {
         }
     }
 
-    /// Drops a record if there are more than the bound, counts it and gives its number. The table's version decides the bound, and
-    /// whether the record is the oldest of the line that owes most or the oldest of all.
+    /// If the outbox exceeds its limit, drops one record, counts it and returns its sequence number. The
+    /// table version determines the limit, and whether the victim is the oldest record overall or the oldest
+    /// of the line with the most records.
     pub(crate) fn make_room(&mut self, version: u32) -> Option<u64> {
         if self.records.len() <= outbox_max(version) {
             return None;
@@ -135,7 +138,8 @@ impl Outbox {
         &self.records
     }
 
-    /// Moves a Stop back in time, at most to its session's start. A final Stop may have been sent, and stays as it is.
+    /// Moves a Stop back in time, at most to its session's start. A final Stop may have been sent, and stays
+    /// as it is.
     pub(crate) fn backdate(&mut self, time: StopTime) {
         let owed = self.records.get_mut(&time.sequence);
         if let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none()) {
@@ -150,7 +154,8 @@ impl Outbox {
         }
     }
 
-    /// A record that is gone was delivered, and one that has its traffic was told before.
+    /// Stores the final traffic counters of a Stop. Does nothing if the record was already delivered or
+    /// already has its counters.
     pub(crate) fn finalize(&mut self, last: FinalTraffic) {
         let Some(owed) = self.records.get_mut(&last.sequence) else {
             return;
@@ -188,7 +193,7 @@ impl Owed {
         }
     }
 
-    /// `None` where the record has no session or no tunnel.
+    /// Converts a snapshot record. Returns `None` if it has no session or no tunnel.
     pub(crate) fn from_record(record: AccountingOwed) -> Option<Self> {
         Some(Self {
             kind: record.kind(),
@@ -232,7 +237,8 @@ mod tests {
         Owed::from_record(record).expect("it has a session and a tunnel")
     }
 
-    /// Full, and one above: each user owes one record, but for one who dialled without end and owes 101.
+    /// Returns an outbox that is one record over its limit. Each user has one record, except for a redialling
+    /// user with 101.
     fn full() -> Outbox {
         let mut outbox = Outbox::default();
         for sequence in 0..=OUTBOX_MAX as u64 {

@@ -1,13 +1,13 @@
-//! Judging who owns the groups.
+//! Applies the commands that change the owner of tunnel groups.
 //!
-//! | command  | who proposes it                     | refused when |
+//! | command  | proposed by                         | refused when |
 //! |----------|-------------------------------------|--------------|
-//! | `Take`   | a process that starts, for its node | a later process of the node has acted |
-//! | `Assign` | the leader, for a node that is down | the node has started again, nobody named can own groups |
-//! | `Move`   | an operator's drain or rebalance    | the target has no process in the table |
+//! | `Take`   | a starting process, for its node    | a newer process of the node has registered |
+//! | `Assign` | the leader, for a node that is down | the node has restarted, or no candidate is eligible |
+//! | `Move`   | an operator's drain or rebalance    | the target has never registered |
 //!
-//! A group that changes hands has its epoch counted up, so all lives of its tunnels are over. What is so already is
-//! left as it is: each command may come twice. Refused means that no group was changed.
+//! A change of owner increments the group's epoch, which invalidates the generations of all its tunnels. The
+//! commands are idempotent, because each may arrive twice. A refused command changes no group.
 
 use holdfast_protocol::Group;
 
@@ -18,11 +18,11 @@ use crate::ids::NodeId;
 use crate::limits::EVEN_SHARES_FROM;
 use crate::overloaded::IpsecMode;
 
-/// A node and the process that acts for it.
+/// A node and the incarnation of its process.
 type Owner = (NodeId, u64);
 
 impl Table {
-    /// The groups and their owners, to plan moves.
+    /// Returns the groups and their owners, for planning moves.
     pub fn shares(&self) -> Shares {
         let tied = self
             .tunnels()
@@ -60,7 +60,7 @@ impl Table {
         Ok(())
     }
 
-    /// Where `from` owns nothing there is nothing to do: it was done by the same command.
+    /// Reassigns the groups of `from`. If it owns none, the command is a duplicate and has no effect.
     pub(super) fn assign(&mut self, assign: &Assign, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let Assign {
             from, incarnation, ..
@@ -124,7 +124,7 @@ impl Table {
         }
     }
 
-    /// A group that has this owner already keeps its epoch.
+    /// Sets the owners and increments the epochs. A group that already has the given owner keeps its epoch.
     fn give(&mut self, given: &[(Group, Owner)], effects: &mut Vec<Effect>) {
         for &(group, (owner, incarnation)) in given {
             let ownership = &mut self.groups[group.index()];

@@ -1,4 +1,4 @@
-//! What holds after any sequence of commands whatever.
+//! Property tests: invariants of the table that hold after any sequence of commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::records::{QueuedMessage, Traffic, TunnelState};
 use crate::testing::first_life;
 use crate::testing::{address, connected, create, open, take};
 
-/// A command that mostly makes sense once it has been fitted to the table.
+/// A random command template. It usually gives a valid command when completed from the table's state.
 #[derive(Clone, Debug)]
 enum Step {
     Take(Vec<u32>, u64, u64),
@@ -101,7 +101,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Fits a step to the table, as an owner would. Long, since it has an arm for each kind of step.
+/// Builds a step's command with the table's current generation and revision, as an owner would.
 fn command(table: &Table, step: &Step) -> Command {
     let epoch = |id: u16| table.ownership(Group::new((id >> 8) as u8)).epoch;
     let found = |id: u16| {
@@ -243,7 +243,7 @@ fn run(
     (table, batches)
 }
 
-/// Who would propose the command: the tunnel's owner.
+/// Returns the node that would propose the command: the tunnel's owner.
 fn proposer(table: &Table, command: &Command) -> u64 {
     let tunnel = match &command.kind {
         Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),

@@ -1,23 +1,25 @@
-//! Rendezvous hashing: which of several nodes gets a group. `Assign` uses it before table version 11.
+//! Rendezvous hashing of tunnel groups to nodes. `Assign` uses it before table version 11.
 //!
-//! Each node has a score for each group, and the highest wins. When a node goes, its groups fall to whoever scored
-//! next, so they spread evenly and no other group moves; when a node comes, it takes its share from all alike.
+//! Each node has a score for each group, and the highest wins. When a node leaves, each of its groups goes to
+//! the runner-up, so they spread evenly and no other group moves. A new node takes its share evenly from all
+//! others.
 //!
-//! The score is part of what a log entry means: a change of it would let two versions of the program give the same
-//! group to different nodes.
+//! The score function must never change. Otherwise two releases would assign a group to different nodes when
+//! applying the same log entry.
 
 use holdfast_protocol::Group;
 
 use crate::ids::NodeId;
 
-/// The node that gets the group, of which there is one unless `nodes` is empty. The order of `nodes` does not matter.
+/// Returns the node that gets the group, or `None` if `nodes` is empty. The order of `nodes` does not matter.
 pub fn winner(group: Group, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
-    // Two nodes with the same score are told apart by their ids.
+    // The node ID breaks ties.
     nodes.into_iter().max_by_key(|node| (score(group, *node), *node))
 }
 
-/// The finalizer of SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators", 2014) over the
-/// node, and again over that with the group: each bit of either changes half of the result.
+/// Hashes the node, and then that hash with the group, using the finalizer of SplitMix64 (Steele, Lea, Flood:
+/// "Fast Splittable Pseudorandom Number Generators", 2014). Each input bit flips about half of the output
+/// bits.
 fn score(group: Group, node: NodeId) -> u64 {
     mix(mix(node.get()) ^ u64::from(group.get()))
 }

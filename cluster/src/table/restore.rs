@@ -1,4 +1,4 @@
-//! Building a table from the parts of a snapshot.
+//! Rebuilds a table from the chunks of a snapshot.
 
 use std::sync::Arc;
 
@@ -16,47 +16,47 @@ use crate::records::{ExtensionEntry, TunnelState};
 use crate::snapshot;
 use crate::timers::Timers;
 
-/// Why a snapshot is no table.
+/// Why a table cannot be restored from a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Not the octets that a table is encoded in.
+    /// The snapshot cannot be decoded.
     #[error("cannot decode the snapshot: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// Written by a newer program.
+    /// The snapshot's format is newer than this binary supports.
     #[error(
         "the snapshot has format version {found}, but this Holdfast supports versions up to \
          {SNAPSHOT_VERSION}"
     )]
     Version {
-        /// The snapshot's.
+        /// The snapshot's format version.
         found: u32,
     },
-    /// Uses rows that a newer program wrote.
+    /// The table version is newer than this binary supports.
     #[error(
         "the cluster uses version {found} of the session table, but this Holdfast supports versions up to \
          {COMMAND_VERSION}; upgrade this node to a release that supports version {found}"
     )]
     TableVersion {
-        /// The table's.
+        /// The table version in the snapshot.
         found: u32,
     },
-    /// Decodes, but contradicts itself.
+    /// The snapshot can be decoded, but its contents are inconsistent.
     #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(&'static str),
 }
 
-/// A table being built. Parts are given in the order in which they were encoded.
+/// Rebuilds a table from snapshot chunks, which must be added in their original order.
 #[derive(Debug, Default)]
 pub struct Restore {
     table: Table,
     spans: Unsorted,
     version: u32,
-    /// The tunnel that a part without a tunnel row goes on with.
+    /// The tunnel that a chunk continues if it starts without a tunnel row.
     last_tunnel: Option<TunnelId>,
 }
 
 impl Restore {
-    /// Adds one part, or several in one piece.
+    /// Adds one chunk, or several concatenated ones.
     pub fn part(&mut self, octets: &[u8]) -> Result<(), RestoreError> {
         let part = snapshot::TableSnapshot::decode(octets)?;
         if part.version > SNAPSHOT_VERSION {
@@ -79,7 +79,7 @@ impl Restore {
         Ok(())
     }
 
-    /// The table, complete.
+    /// Returns the complete table.
     pub fn finish(self) -> Result<Table, RestoreError> {
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),

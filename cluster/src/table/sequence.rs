@@ -5,7 +5,7 @@ use crate::commands::ChangeTunnel;
 use crate::limits::{UNACKNOWLEDGED_MAX, UNACKNOWLEDGED_OCTETS_MAX};
 use crate::records::TunnelRow;
 
-/// Checks a row that is new in the table.
+/// Validates the sequence numbers and queued messages of a new row.
 pub(super) fn check(row: &TunnelRow) -> Result<(), Refusal> {
     let ns = number(row.ns)?;
     number(row.nr)?;
@@ -21,7 +21,7 @@ pub(super) fn check(row: &TunnelRow) -> Result<(), Refusal> {
     check_octets(row)
 }
 
-/// Moves a row's numbers on as the change says.
+/// Updates a row's sequence numbers and queued messages from a change.
 pub(super) fn advance(row: &mut TunnelRow, change: &mut ChangeTunnel) -> Result<(), Refusal> {
     if let Some(received) = change.received {
         let step = number(received)?.wrapping_sub(number(row.nr)?);
@@ -50,7 +50,7 @@ pub(super) fn advance(row: &mut TunnelRow, change: &mut ChangeTunnel) -> Result<
     check_octets(row)
 }
 
-/// Drops the messages below `acknowledged`, which names the oldest one that is kept, or the next one.
+/// Drops the queued messages before Ns `acknowledged`, which must be that of a queued message or the next Ns.
 fn acknowledge(row: &mut TunnelRow, acknowledged: u16) -> Result<(), Refusal> {
     let count = row.unacknowledged.len();
     let oldest = number(row.ns)?.wrapping_sub(count as u16);

@@ -1,5 +1,5 @@
-//! The IPv4 networks in which several subscribers have their addresses, so that a netmask must not route them to one
-//! subscriber. The table only stores them; the nodes detect them.
+//! Stores the IPv4 networks that contain the addresses of several subscribers. A netmask must not route such
+//! a network to one subscriber. The table only stores the networks; the nodes detect them.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -29,7 +29,8 @@ impl ExtendedCommand {
 }
 
 impl Table {
-    /// The IPv4 networks in which several subscribers have their addresses. Their changes produce no [`super::Effect`].
+    /// The IPv4 networks in which several subscribers have their addresses. Their changes produce no
+    /// [`super::Effect`].
     pub fn shared_networks(&self) -> &SharedNetworks {
         &self.shared_networks
     }

@@ -1,9 +1,11 @@
-//! Even shares: which groups move so that the nodes' shares differ by at most one, with as few moves as possible.
+//! Balances tunnel groups over the nodes, for failover, drain and rebalance. The nodes' shares differ by at
+//! most one group, and as few groups as possible move.
 //!
-//! Groups are ranked: group 0, then the groups that are tied to it, then all others by number. A node keeps its first groups
-//! and gives up its last, and one node gets a run of consecutive ranks. The tied groups therefore stay with group 0.
+//! Groups are ranked: group 0, then the groups that must share its owner (tied groups), then all others by
+//! number. A node keeps its first groups and gives up its last, and each receiving node gets a run of
+//! consecutive ranks. The tied groups therefore stay with group 0.
 //!
-//! [`Shares::drain`] is part of the meaning of `Assign`, so its result must never change without a new table version.
+//! Applying `Assign` uses [`Shares::drain`], so its result must never change without a new table version.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +14,15 @@ use holdfast_protocol::Group;
 
 use crate::ids::NodeId;
 
-/// The groups and their owners.
+/// The groups and their owners, from which balanced moves are planned.
 #[derive(Clone, Debug)]
 pub struct Shares {
     ranked: Vec<(Group, NodeId)>,
 }
 
 impl Shares {
-    /// `tied` are the groups with tunnels that use IPsec in transport mode, which need the owner of group 0.
+    /// Captures the current owners. `tied` are the groups with tunnels that use IPsec in transport mode,
+    /// which need the owner of group 0.
     pub fn new(owner: impl Fn(Group) -> NodeId, tied: impl IntoIterator<Item = Group>) -> Self {
         let tied: BTreeSet<_> = tied.into_iter().chain([Group::new(0)]).collect();
         let mut ranked: Vec<_> = Group::all().map(|group| (group, owner(group))).collect();
@@ -27,7 +30,8 @@ impl Shares {
         Self { ranked }
     }
 
-    /// Moves all groups of `from`, and no others, to those of `nodes` that have the fewest. The order of `nodes` does not matter.
+    /// Moves all groups of `from`, and no others, to those of `nodes` that have the fewest. The order of
+    /// `nodes` does not matter.
     pub fn drain(&self, from: NodeId, nodes: &[NodeId]) -> BTreeMap<Group, NodeId> {
         let mut counts = self.counts(nodes);
         counts.remove(&from);
@@ -39,7 +43,7 @@ impl Shares {
     pub fn rebalance(&self, nodes: &[NodeId]) -> BTreeMap<Group, NodeId> {
         let mut fullest = Vec::from_iter(self.counts(nodes));
         fullest.sort_by_key(|(_, count)| Reverse(*count));
-        // The larger shares go to the nodes that have most, which saves each a move.
+        // The larger shares go to the nodes that already have the most groups, which saves one move each.
         let share = |place: usize| (Group::COUNT - place.min(Group::COUNT)).div_ceil(fullest.len());
         let kept = fullest
             .iter()
@@ -62,7 +66,7 @@ impl Shares {
     }
 }
 
-/// Fills up the nodes with the lowest `counts`.
+/// Assigns `groups` to the nodes with the lowest `counts`.
 fn distribute(groups: &[Group], counts: BTreeMap<NodeId, usize>) -> BTreeMap<Group, NodeId> {
     let mut gains: Vec<_> = counts.into_iter().map(|(node, count)| (node, count, 0)).collect();
     for _ in groups {
@@ -70,7 +74,8 @@ fn distribute(groups: &[Group], counts: BTreeMap<NodeId, usize>) -> BTreeMap<Gro
             *gain += 1;
         }
     }
-    // Otherwise the order is by ID, so that two nodes that ask for their shares at the same time plan the same moves.
+    // Group 0 goes to the node that gains most. Otherwise the order is by ID, so that two nodes that request
+    // their shares at the same time plan the same moves.
     if groups.first() == Some(&Group::new(0)) {
         gains.sort_by_key(|(_, _, gain)| Reverse(*gain));
     }

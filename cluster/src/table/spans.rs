@@ -1,7 +1,7 @@
-//! Who holds which address, and who held it last.
+//! Index of assigned and released addresses, which detects conflicts and enforces the hold-down.
 //!
-//! Addresses and prefixes of both families are spans of 128-bit numbers (IPv4 as IPv4-mapped IPv6). Spans in use
-//! and spans released never overlap, so one ordered map holds both.
+//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, with IPv4 as IPv4-mapped
+//! IPv6. Assigned and released ranges never overlap, so one ordered map holds both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,14 +13,14 @@ use super::verdict::AddressRefusal;
 use crate::limits::{ADDRESS_REST_MS, MASS_REDIAL_FROM, RELEASES_MAX, TABLE_TIME_STEP_MS};
 use crate::records::Prefix;
 
-/// IPv4 addresses as ::ffff:0:0/96.
+/// The start of the IPv4-mapped range, ::ffff:0:0/96.
 const MAPPED_FIRST: u128 = 0xffff_0000_0000;
 const MAPPED_LAST: u128 = 0xffff_ffff_ffff;
 
-/// A pass visits about this many spans in the time of one lookup.
+/// A sequential scan visits about this many entries in the time of one lookup.
 const SPANS_PER_LOOKUP: usize = 32;
 
-/// A range of addresses, both ends within it.
+/// An inclusive range of addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Span {
     pub(crate) first: u128,
@@ -28,8 +28,8 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// `None` for what is no address or prefix, and for IPv6 prefixes that would reach into IPv4. Bits beyond
-    /// the length are ignored.
+    /// Converts a prefix, ignoring its host bits. Returns `None` for an invalid prefix, and for an IPv6
+    /// prefix that overlaps the IPv4-mapped range.
     pub(crate) fn of(prefix: &Prefix) -> Option<Self> {
         let (address, width) = match prefix.ip()? {
             IpAddr::V4(v4) => (MAPPED_FIRST | u128::from(u32::from(v4)), 32),
@@ -68,33 +68,33 @@ impl Span {
     }
 }
 
-/// A session, cluster-wide.
+/// The session to which an address is assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub(crate) tunnel: TunnelId,
     pub(crate) session: SessionId,
 }
 
-/// Small, because a dual-stack session has three.
+/// The state of an address range. It is kept small, because a dual-stack session has three.
 #[derive(Clone, Debug)]
 enum Use {
     Held { holder: Holder, host_bits: u8 },
     Released(Arc<Release>),
 }
 
-/// All spans. Changes can be rolled back to the last `commit`.
+/// All assigned and released address ranges. Changes can be rolled back to the last `commit`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Spans {
     uses: BTreeMap<u128, Use>,
-    /// Released spans by time, the longest released first.
+    /// The released ranges, oldest release first.
     released: BTreeSet<(u64, u128)>,
-    /// What the uses were before the changes since the last `commit`, in order.
+    /// Undo log: the previous value of each entry that was changed since the last `commit`.
     journal: Vec<(u128, Option<Use>)>,
-    /// A mistake, for the simulation to find: whoever asks for a span gets it.
+    /// Disables the conflict check. The simulation must detect this planted bug.
     pub(crate) unchecked: bool,
 }
 
-/// A released span as the snapshot keeps it.
+/// A released address range, with its release time and last user.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) span: Span,
@@ -104,13 +104,14 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    /// For how much longer only its last user can have the span.
+    /// Returns the remaining hold-down, during which only the last user can get the range.
     pub(crate) fn rest_left_ms(&self, now_ms: u64) -> u64 {
         (self.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(now_ms)
     }
 }
 
-/// The spans of a snapshot. Sorting them once is several times faster than inserting each, and leaves no gaps in the map.
+/// Builds the index from a snapshot. Sorting the ranges once is several times faster than inserting each, and
+/// gives a more compact map.
 #[derive(Debug, Default)]
 pub(crate) struct Unsorted(Vec<(u128, Use)>);
 
@@ -123,7 +124,7 @@ impl Unsorted {
         self.0.push((release.span.first, Use::Released(release.into())));
     }
 
-    /// The error says what overlaps.
+    /// Builds the index. Fails if two ranges overlap.
     pub(crate) fn sort(mut self) -> Result<Spans, &'static str> {
         self.0.sort_unstable_by_key(|(first, _)| *first);
         for [(first, one), (next, other)] in self.0.array_windows() {
@@ -175,7 +176,7 @@ impl Use {
 }
 
 impl Spans {
-    /// Gives `span` to `holder`, unless it is held or rests for another user.
+    /// Assigns `span` to `holder`, unless it is in use or in hold-down for another user.
     pub(crate) fn take(
         &mut self,
         span: Span,
@@ -203,7 +204,7 @@ impl Spans {
                 }
             }
         }
-        // A span that takes the place of a released one needs no room.
+        // A range that replaces a released one needs no additional slot.
         let needs_room = freed.is_empty() || version < MASS_REDIAL_FROM;
         for first in freed {
             self.set(first, None);
@@ -215,7 +216,7 @@ impl Spans {
         Ok(())
     }
 
-    /// Takes `span` from `holder`; it rests from now on. Nothing happens where it is not the holder's.
+    /// Releases `span` and starts its hold-down. Does nothing unless it is assigned to `holder`.
     pub(crate) fn release(&mut self, span: Span, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
         if self.uses.get(&span.first).and_then(Use::holder) == Some(holder) {
             let release = Release {
@@ -244,14 +245,15 @@ impl Spans {
         self.overlapping(Span::of_address(address)).next()?.1.holder()
     }
 
-    /// All released spans, the longest released first.
+    /// Returns all released ranges, oldest release first.
     pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<Release>> {
         self.released
             .iter()
             .filter_map(|(_, first)| self.uses.get(first)?.release())
     }
 
-    /// The same, ordered by address. If many spans are released, one pass over all spans is much faster than a lookup for each.
+    /// Returns all released ranges, sorted by address. If there are many, one scan of the whole index is much
+    /// faster than a lookup for each.
     pub(crate) fn releases_by_address(&self) -> Vec<&Arc<Release>> {
         if self.released.len() < self.uses.len() / SPANS_PER_LOOKUP {
             let mut releases: Vec<_> = self.releases().collect();
@@ -263,8 +265,9 @@ impl Spans {
         releases
     }
 
-    /// Drops the user's name from the spans that have rested and for which `erases(name, age in milliseconds)` is true. `take` does not
-    /// read the name of such a span, so no verdict changes.
+    /// Erases the user name from released ranges whose hold-down has expired and for which
+    /// `erases(name, age in milliseconds)` is true. Such names do not affect address assignment, so no
+    /// command's result changes.
     pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
         for found in self.uses.values_mut() {
             if let Use::Released(release) = found
@@ -277,7 +280,7 @@ impl Spans {
         }
     }
 
-    /// Keeps room for one more release, so that releasing never fails.
+    /// Ensures that there is a slot for one more released range, so that releasing never fails.
     fn forget_one(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
         if self.released.len() < RELEASES_MAX {
             return Ok(());
@@ -291,7 +294,8 @@ impl Spans {
         }
     }
 
-    /// Uses do not overlap each other, so the one before the span reaches furthest into it.
+    /// Returns the entries that overlap `span`. Entries are disjoint, so at most one of them starts before
+    /// `span`.
     fn overlapping(&self, span: Span) -> impl Iterator<Item = (&u128, &Use)> {
         let before = self
             .uses

@@ -1,6 +1,8 @@
-//! The session part of a change, worked out beside the table and then put into it whole.
+//! Applies the session changes of a `ChangeTunnel` atomically, including their addresses and accounting
+//! records.
 //!
-//! Sessions are changed in an overlay; addresses are changed in place, with a journal that can be rolled back.
+//! Session rows are changed in an overlay, which is merged into the table on success. Addresses are changed
+//! in place, with an undo log for rollback.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,21 +28,21 @@ use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow
 /// Acct-Terminate-Cause "Port Preempted" (RFC 2866 §5.10).
 const CAUSE_PORT_PREEMPTED: u32 = 13;
 
-/// A session cluster-wide, with `None` for one that is gone.
+/// The changed sessions. `None` marks a removed session.
 type Overlay = BTreeMap<(TunnelId, SessionId), Option<Session>>;
 
-/// What is to be put into the table.
+/// Validated session changes that are ready to be merged into the table.
 pub(super) struct Staged {
     overlay: Overlay,
     events: Vec<(TunnelId, Event)>,
     effects: Vec<Effect>,
 }
 
-/// A change being worked out.
+/// Validates and stages the session changes of one command.
 pub(super) struct Stage<'a> {
     table: &'a mut Table,
     tunnel: TunnelId,
-    /// The tunnel as the change leaves it.
+    /// The tunnel's row after the change.
     row: Arc<TunnelRow>,
     added: usize,
     staged: Staged,
@@ -62,7 +64,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Works out all session changes in order. After an error the caller rolls the addresses back.
+    /// Stages all session changes in order. After an error, the caller must roll back the address index.
     pub(super) fn run(
         &mut self,
         change: ChangeTunnel,
@@ -130,7 +132,8 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Changes a session's extension list. The session may have ended in this very change.
+    /// Changes a session's extension list. Does nothing if the session is gone, which the same command may
+    /// have caused.
     fn extend(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
         let id = change.session().ok_or(Refusal::Malformed("no session ID"))?;
         let Some(mut session) = self.get(self.tunnel, id).cloned() else {
@@ -141,7 +144,7 @@ impl<'a> Stage<'a> {
             .after(change)
             .map_err(|refusal| refusal.of_session(Some(id)))?;
         let row = Arc::clone(&session.row);
-        // A session that is already staged has its effect.
+        // A session that is already staged needs no second `SessionChanged` effect.
         if self
             .staged
             .overlay
@@ -159,7 +162,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// A removal that comes twice in different revisions is the proposer's mistake.
+    /// Removes a session. Removing it again in a later revision is a bug in the proposer, and is refused.
     fn remove(&mut self, remove: RemoveSession) -> Result<(), Refusal> {
         let gone = Refusal::NoSession(remove.session_id);
         let id = session_id(remove.session_id).ok_or(gone.clone())?;
@@ -168,7 +171,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// The sessions of a tunnel go with it (RFC 2661 §5.7).
+    /// Removes all sessions, because closing a tunnel clears them (RFC 2661 §5.7).
     fn remove_all(&mut self, terminate_cause: u32, reason: Option<Arc<Reason>>) {
         let staged = self
             .staged
@@ -208,8 +211,9 @@ impl<'a> Stage<'a> {
         self.staged.overlay.insert((self.tunnel, id), None);
     }
 
-    /// Takes addresses and PPP state from a stale session of the same user, or of anybody if the key says so, in whatever tunnel it is. Its own
-    /// owner learns it as an effect and removes it. One that is gone already needs nothing.
+    /// Strips the addresses and PPP state from a stale session in any tunnel. The session must belong to the
+    /// same user, unless `key.any_user` is set. An effect notifies its owner, which then removes it. Does
+    /// nothing if the session is already gone.
     fn replace(&mut self, key: &SessionKey, by: SessionId, row: &SessionRow) -> Result<(), Refusal> {
         let (Some(tunnel), Some(session)) = (tunnel_id(key.tunnel_id), session_id(key.session_id)) else {
             return Err(Refusal::Malformed("no session to be replaced"));
@@ -233,7 +237,8 @@ impl<'a> Stage<'a> {
         let holder = Holder { tunnel, session };
         let taken = spans_of(row)?;
         for span in spans_of(&stale.row)? {
-            // What goes on at once does not rest for its former user.
+            // An address that the new session takes over is released under the new user's name, which
+            // bypasses the hold-down.
             let user = match taken.contains(&span) {
                 true => row.user(),
                 false => stale.row.user(),
@@ -267,7 +272,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Releases what the row no longer has, takes what it has anew.
+    /// Releases the addresses that only `before` has, and assigns those that only `after` has.
     fn move_addresses(
         &mut self,
         id: SessionId,
@@ -296,8 +301,9 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// A Start is owed when a session opens for the first time, a Stop when it ends, and both when it opens
-    /// under another accounting id. Renegotiation in between owes nothing.
+    /// Queues an Accounting Start when a session first opens, or a Stop and a Start when it reopens with a
+    /// different Acct-Session-Id. A renegotiation with the same ID queues nothing. Returns the row to use for
+    /// the final Stop.
     fn account(
         &mut self,
         accounted: Option<Arc<SessionRow>>,
@@ -367,7 +373,7 @@ fn check_row(row: &SessionRow) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What a row may not do to the one that it follows.
+/// Checks that `row` is a valid update of the existing session.
 fn check_successor(before: &Session, row: &SessionRow) -> Result<(), Refusal> {
     if before.replaced && row.ppp.is_some() {
         return Err(Refusal::Replaced);
@@ -390,7 +396,7 @@ fn spans_of(row: &SessionRow) -> Result<Vec<Span>, Refusal> {
 }
 
 impl Table {
-    /// Puts a worked-out change into the table.
+    /// Merges a staged change into the table.
     pub(super) fn commit(
         &mut self,
         id: TunnelId,

@@ -1,4 +1,4 @@
-//! What `apply` answers, and what it tells the node to do.
+//! The results of `apply`: acceptance or refusal of each command, and the effects that the node must act on.
 
 use std::sync::Arc;
 
@@ -7,15 +7,15 @@ use holdfast_protocol::{Group, SessionId, TunnelId};
 use crate::ids::{Epoch, Life, NodeId};
 use crate::records::{Reason, SessionRow, TunnelRow};
 
-/// The table's answer to one command.
+/// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The change is in the table, since this log index or before it.
+    /// The change is in the table. If the command was a duplicate, an earlier entry applied it.
     Accepted {
-        /// The log entry that was judged.
+        /// The log entry that contained the command.
         index: u64,
     },
-    /// Nothing was changed.
+    /// The command was refused, and changed nothing.
     Refused(Refusal),
 }
 
@@ -26,51 +26,51 @@ impl Verdict {
     }
 }
 
-/// Why a command was refused. Where one session caused it, it alone loses by it; else the owner of a refused change is born again from
-/// the row.
+/// Why a command was refused. A refusal that one session causes affects only that session. Otherwise, the
+/// tunnel's actor is restored from its row.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The command contradicts itself or the row: a mistake of the proposer.
+    /// The command is invalid or contradicts the row, which indicates a bug in the proposer.
     #[error("malformed: {0}")]
     Malformed(&'static str),
-    /// A process of this node with a higher incarnation has acted.
+    /// A newer process (higher incarnation) of the node has registered.
     #[error("incarnation {incarnation} of node {node} was superseded by incarnation {current}")]
     StaleIncarnation {
-        /// The node that asked.
+        /// The node that the command refers to.
         node: NodeId,
-        /// What it called itself.
+        /// The incarnation in the command.
         incarnation: u64,
-        /// The highest that was seen.
+        /// The node's newest registered incarnation.
         current: u64,
     },
-    /// Groups cannot go to a node of which no process has taken part.
+    /// The target node has never registered with `Take`, so it cannot own groups.
     #[error("node {0} has not registered")]
     NotRegistered(NodeId),
-    /// None of the nodes that are named can have the groups.
+    /// None of the listed nodes can own the groups.
     #[error("none of the listed nodes can own groups")]
     NobodyLives,
-    /// Only its owner's node changes a tunnel.
+    /// Only the owner node may change a tunnel.
     #[error("node {origin} cannot change a tunnel that node {owner} owns")]
     NotOwner {
-        /// The node that proposed it.
+        /// The node that proposed the command.
         origin: u64,
-        /// The owner; 0: nobody.
+        /// The owner, or 0 if there is none.
         owner: NodeId,
     },
-    /// Another actor or owner is in charge of the tunnel.
+    /// The command's generation is not the current one: another actor or owner controls the tunnel.
     #[error("generation {life} of the tunnel was superseded by generation {current}")]
     Deposed {
-        /// The life in the command.
+        /// The generation in the command.
         life: Life,
-        /// The life that may change the row.
+        /// The generation that may change the row.
         current: Life,
     },
-    /// The change is not the next one.
+    /// The change skips a revision.
     #[error("revision {revision} cannot follow {current}")]
     RevisionGap {
         /// The revision in the command.
         revision: u64,
-        /// The row's.
+        /// The row's revision.
         current: u64,
     },
     /// There is no such tunnel.
@@ -82,43 +82,43 @@ pub enum Refusal {
     /// The tunnel id is in use.
     #[error("tunnel ID {0} is in use")]
     TunnelIdTaken(TunnelId),
-    /// The session id was in use less than `limits::ID_REST_MS` ago, or the tunnel id was.
+    /// The session or tunnel ID is in hold-down: it was in use less than `limits::ID_REST_MS` ago.
     #[error("ID {0} is in hold-down after its last use")]
     IdResting(u16),
-    /// The peer's half-open key is in use.
+    /// A half-open tunnel with the same peer address and peer tunnel ID already exists.
     #[error("the peer already has the half-open tunnel {tunnel} at node {owner}")]
     HalfOpen {
-        /// The tunnel that has it.
+        /// The existing tunnel.
         tunnel: TunnelId,
-        /// The node that owns that one, to which the SCCRQ is relayed.
+        /// The owner of the existing tunnel, to which the SCCRQ is relayed.
         owner: NodeId,
     },
-    /// The tunnel is in no state to hold sessions.
+    /// The tunnel is not established, so it cannot have sessions.
     #[error("the tunnel is not established")]
     NotEstablished,
-    /// A session may not have an address that it asks for.
+    /// An address cannot be assigned to a session.
     #[error("cannot assign the address to session {session}: {why}")]
     Address {
-        /// The session that asks, of the tunnel that changes.
+        /// The session that requested the address, in the changed tunnel.
         session: SessionId,
-        /// Why not.
+        /// The reason.
         why: AddressRefusal,
     },
-    /// What is wanted for one session cannot be, whatever it is but an address.
+    /// The change of one session was refused, for a reason other than an address.
     #[error("session {session}: {why}")]
     Session {
-        /// Of the tunnel that changes.
+        /// The session, in the changed tunnel.
         session: SessionId,
-        /// Why not.
+        /// The reason.
         why: Box<Refusal>,
     },
-    /// The session was replaced by another of its user and can only be removed.
+    /// A newer session has replaced this one, which can now only be removed.
     #[error("the session was replaced by another session of the same user")]
     Replaced,
-    /// A tombstone's time is not over.
+    /// The closed tunnel cannot be removed before its deadline.
     #[error("{remaining_ms} ms too early")]
     TooEarly {
-        /// Table time that is left.
+        /// The remaining table time.
         remaining_ms: u64,
     },
     /// A named limit is reached.
@@ -127,7 +127,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The session of the tunnel without whose part the change would have been judged by itself.
+    /// Returns the session that caused the refusal. The rest of the change may be acceptable without it.
     pub fn session(&self) -> Option<SessionId> {
         match self {
             Self::Address { session, .. } | Self::Session { session, .. } => Some(*session),
@@ -135,7 +135,7 @@ impl Refusal {
         }
     }
 
-    /// Says whose part of a change it was, unless that is the tunnel's own affair or said already.
+    /// Attributes the refusal to a session, unless it concerns the whole tunnel or already names a session.
     pub(super) fn of_session(self, session: Option<SessionId>) -> Self {
         match (self, session) {
             (why @ (Self::NotEstablished | Self::Address { .. }), _) | (why, None) => why,
@@ -147,98 +147,98 @@ impl Refusal {
     }
 }
 
-/// Why a session may not have an address.
+/// Why an address cannot be assigned to a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressRefusal {
-    /// It is in use by another session.
+    /// Another session uses the address.
     #[error("the address is in use by session {session} of tunnel {tunnel}")]
     Taken {
-        /// The holder.
+        /// The tunnel of the session that has the address.
         tunnel: TunnelId,
-        /// The holder.
+        /// The session that has the address.
         session: SessionId,
     },
-    /// It was another user's less than `limits::ADDRESS_REST_MS` ago.
+    /// The address is in hold-down: another user had it less than `limits::ADDRESS_REST_MS` ago.
     #[error("the address is in hold-down after its last use")]
     Resting,
-    /// The session that has it, and is to be replaced, belongs to another user.
+    /// The session to be replaced belongs to another user.
     #[error("the session to be replaced belongs to another user")]
     OtherUser,
-    /// `limits::RELEASES_MAX` addresses rest.
+    /// `limits::RELEASES_MAX` addresses are already in hold-down.
     #[error("too many released addresses are in hold-down")]
     Full,
 }
 
-/// A change of the table that the node acts on, in order.
+/// A notification of a table change. The node must handle effects in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// A group has a new owner or incarnation; all its tunnels' earlier lives are over.
+    /// A group has a new owner or owner process. All earlier generations of its tunnels are invalid.
     GroupTaken {
-        /// 0..=255.
+        /// The tunnel group.
         group: Group,
-        /// The node.
+        /// The new owner.
         owner: NodeId,
-        /// Its epoch.
+        /// The group's new epoch.
         epoch: Epoch,
     },
     /// A tunnel was created or changed.
     TunnelChanged {
-        /// Which.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// As it is now.
+        /// The new row.
         row: Arc<TunnelRow>,
     },
-    /// A tombstone is gone.
+    /// The row of a closed tunnel was removed.
     TunnelRemoved {
-        /// Which.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Table time in milliseconds from which on its id may be given again.
+        /// The table time from which the ID may be reused, in milliseconds.
         free_from_ms: u64,
     },
     /// A session was created or changed.
     SessionChanged {
-        /// Its tunnel.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Which.
+        /// The local session ID.
         session: SessionId,
-        /// As it is now.
+        /// The new row.
         row: Arc<SessionRow>,
-        /// Whether data could flow before.
+        /// Whether the session was open for data before the change.
         before_open: bool,
-        /// Whether data can flow now.
+        /// Whether the session is open for data now.
         after_open: bool,
     },
-    /// A session of the same user took this one's addresses. It is closed in the table already (a
-    /// `SessionChanged` precedes this); its owner has to tell the peer and remove it.
+    /// A newer session has replaced this one and may have taken its addresses. A preceding `SessionChanged`
+    /// has already closed it in the table. Its owner must notify the peer and remove it.
     SessionReplaced {
-        /// Its tunnel.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Which.
+        /// The local ID of the replaced session.
         session: SessionId,
-        /// As it was until then.
+        /// The row before the replacement.
         row: Arc<SessionRow>,
     },
-    /// A session is gone.
+    /// A session was removed.
     SessionRemoved {
-        /// Its tunnel.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Which.
+        /// The local session ID.
         session: SessionId,
-        /// As it was.
+        /// The session's last row.
         row: Arc<SessionRow>,
-        /// Why, if its owner said so.
+        /// The disconnect reason, if the owner supplied one.
         reason: Option<Arc<Reason>>,
     },
-    /// An accounting record joined the outbox (`Table::outbox`).
+    /// A pending accounting record was added to the outbox (`Table::outbox`).
     AccountingOwed {
-        /// Its number.
+        /// The record's sequence number.
         sequence: u64,
     },
-    /// An accounting record was dropped undelivered, for want of room.
+    /// An undelivered accounting record was dropped because the outbox was full.
     AccountingLost {
-        /// Its number.
+        /// The record's sequence number.
         sequence: u64,
     },
-    /// The whole table was replaced by a snapshot: whatever was derived from it is to be derived anew.
+    /// A snapshot has replaced the whole table. All derived state must be rebuilt.
     TableReplaced,
 }

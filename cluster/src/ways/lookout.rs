@@ -1,29 +1,31 @@
-//! Whether a way is there.
+//! Detects the loss and return of a node's routes to the LACs or to the core, with hysteresis.
 //!
-//! A node asks the kernel, a few times a second, for the routes to some places that lie at the end of the way: LACs that have tunnels in
-//! the table, its own or others', so that all nodes ask for the same ones, and one that owns nothing knows as well; for the core, addresses
-//! of the internet. Looks are counted, not timed: who looks late judges late.
+//! Several times per second, the node looks up the routes to a few destinations in the kernel. For the LAC
+//! side, these are LACs that have tunnels in the table, on any node. All nodes thus check the same LACs, even
+//! a node that owns no tunnels. For the core, they are internet addresses. Thresholds are numbers of polls,
+//! not times, so a node that polls late also decides late.
 //!
 //! ```text
-//!             | some place has a way   | none of them has          | there are no places
-//!   ----------+------------------------+---------------------------+-----------------------
-//!   Unproven  | There                  | Lost, after GRACE looks   | Unproven
-//!   There     | There                  | Lost, after LOST looks    | There
-//!   Lost      | There, after BACK looks| Lost                      | There, after BACK looks
+//!             | a destination has a route | none has a route        | no destinations
+//!   ----------+---------------------------+-------------------------+------------------------
+//!   Unproven  | There                     | Lost, after GRACE polls | Unproven
+//!   There     | There                     | Lost, after LOST polls  | There
+//!   Lost      | There, after BACK polls   | Lost                    | There, after BACK polls
 //! ```
-//! *Unproven* is a process that has just begun: the routers may be about to say what they know. If its first looks found no way, it is not
-//! counted on sooner than one that has lost its way: it may have begun while a router was down, and be the first to have its routes back.
+//! *Unproven* is the state after start-up, when the routers may not have announced their routes yet. If the
+//! first polls find no route, the node must then prove itself for as long as after a loss. It may have
+//! started during a router outage, and be the first node to regain its routes.
 //!
-//! What is a way: any route but the default one. The routers of the core often offer a default route, and when those of the LACs withdraw
-//! theirs it would hide the loss. So the default route counts for a place alone that was reached by it while all routers were up, and never
-//! had a better one.
+//! Normally only routes other than the default route are accepted. Core routers often announce a default
+//! route, which would hide the withdrawal of the routes to the LACs. The default route is accepted only for a
+//! destination that used it while all routers were up, and that never had a more specific route.
 //!
-//! Not seen: a route that stays although it leads nowhere. A dead router's goes with BGP and BFD; a static one needs its link
-//! to go down.
+//! A route that stays installed but leads nowhere is not detected. BGP and BFD remove the routes of a dead
+//! router, but a static route disappears only when its link goes down.
 //!
-//! A look to which the kernel gives no answer is none: what was known stays. When that goes on ([`WAY_FAILED_LOOKS`]), a doubt is
-//! dropped, for nobody can settle it: a node that cannot ask is as good an owner as one that never looked, and keeps its groups.
-//! One that has lost its way is not believed to have it back before a look says so.
+//! A failed lookup leaves the state unchanged. After [`WAY_FAILED_LOOKS`] failures, an uncertain state is
+//! cleared, because it cannot be resolved. The node is then treated like one that has never polled, and keeps
+//! its groups. A lost route stays lost until a poll finds it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,14 +33,14 @@ use std::net::IpAddr;
 use super::Way;
 use crate::limits::{WAY_BACK_LOOKS, WAY_FAILED_LOOKS, WAY_GRACE_LOOKS, WAY_LOST_LOOKS};
 
-/// What the kernel said of one place.
+/// The result of a route lookup for one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// No route, or one that drops or refuses.
+    /// No route, or one that drops or rejects packets.
     Nothing,
     /// The default route.
     Default,
-    /// A route for fewer addresses than all.
+    /// A route that is more specific than the default route.
     Specific,
 }
 
@@ -56,19 +58,19 @@ enum Seen {
     NoPlaces,
 }
 
-/// What a node thinks of one of its own ways.
+/// Tracks this node's reachability of one side (the LACs or the core) from periodic route lookups.
 #[derive(Debug)]
 pub struct Lookout {
     state: State,
-    /// Looks in a row that spoke against the state.
+    /// Consecutive polls that contradicted the current state.
     against: u32,
-    /// Looks that have to find the way before others can count on it.
+    /// Remaining successful polls before the route is considered stable.
     unsettled: u32,
-    /// Looks in a row that failed.
+    /// Consecutive failed polls.
     failed: u32,
-    /// The places of the last look that have had a better route than the default one.
+    /// The current destinations that have had a more specific route than the default route.
     specific: BTreeSet<IpAddr>,
-    /// Those that had the default route alone while all routers were up.
+    /// The destinations that had only the default route while all routers were up.
     plain: BTreeSet<IpAddr>,
 }
 
@@ -86,8 +88,9 @@ impl Default for Lookout {
 }
 
 impl Lookout {
-    /// One look at all places. `all_routers`: none is known to be down, so the default route hides nothing. Tells whether the way has
-    /// just been lost (`true`) or come back (`false`).
+    /// Handles the results of one poll. `all_routers` means that no router is known to be down, so the
+    /// default route hides no loss. Returns `Some(true)` if reachability was just lost, and `Some(false)` if
+    /// it was just restored.
     pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> Option<bool> {
         self.failed = 0;
         let was_lost = self.state == State::Lost;
@@ -118,7 +121,8 @@ impl Lookout {
         (is_lost != was_lost).then_some(is_lost)
     }
 
-    /// The kernel gave no answer. Tells whether that has just become too often to be passed over.
+    /// Records a failed poll. Returns `true` when the failures have just reached the limit and should be
+    /// reported.
     pub fn handle_failure(&mut self) -> bool {
         self.failed = self.failed.saturating_add(1);
         let too_often = self.failed == WAY_FAILED_LOOKS;
@@ -128,12 +132,12 @@ impl Lookout {
         too_often
     }
 
-    /// Whether looks have failed for so long that this was said.
+    /// Returns whether reachability is unknown because too many consecutive polls failed.
     pub fn is_unknown(&self) -> bool {
         self.failed >= WAY_FAILED_LOOKS
     }
 
-    /// What is to be said of it.
+    /// Returns the reachability to report.
     pub fn way(&self) -> Way {
         match (self.state, self.against) {
             (State::Unproven, 0) => Way::Unknown,
@@ -145,7 +149,8 @@ impl Lookout {
         }
     }
 
-    /// Whether no look has found it yet.
+    /// Returns whether the state is still the initial one: no poll has found a route, and no loss has been
+    /// declared.
     pub fn is_unproven(&self) -> bool {
         self.state == State::Unproven
     }
@@ -191,7 +196,7 @@ mod tests {
             .collect()
     }
 
-    /// Looks so often, and gives the changes with the numbers of their looks.
+    /// Repeats the same poll `times` times. Returns each state change with the number of its poll.
     fn looks(way: &mut Lookout, times: u32, found: &[Found]) -> Vec<(u32, bool)> {
         let looked = look(found);
         (1..=times)

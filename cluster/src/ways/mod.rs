@@ -1,9 +1,11 @@
-//! The two ways that a node needs: to the LACs, and to the core of the ISP's network. Who hears the other nodes and lacks one of them is
-//! half dead: it must not own tunnels while another has both.
+//! Reachability of the LACs and of the ISP's core network from a node.
 //!
-//! [`Lookout`] finds out, [`Ways`] is what a node says of itself, and [`Extent`] what it can do with what it has.
+//! A node that is connected to the other members but lacks a route to either is degraded. It must not own
+//! tunnels while another node has both routes.
 //!
-//! The routes are the caller's to ask for; there are no sockets or clocks here.
+//! [`Lookout`] derives the reachability from route lookups, [`Ways`] is the state that a node reports, and
+//! [`Extent`] is the resulting service level. The caller performs the lookups: this module has no sockets or
+//! clocks.
 
 mod lookout;
 mod sample;
@@ -17,42 +19,42 @@ use crate::datagrams::Standing;
 use crate::ids::NodeId;
 use crate::probes::WaySaid;
 
-/// What a node knows of one of its ways.
+/// The reachability of one side (the LACs or the core) from a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Way {
-    /// Nothing yet: there is nobody to reach, as far as it has heard.
+    /// Not determined yet, because the node has no destination to check.
     #[default]
     Unknown,
-    /// Nothing, and never will: it needs none, or its program does not speak of it.
+    /// Never reported, because the node needs no such route or runs an older release.
     Unsaid,
-    /// It is there.
+    /// Reachable.
     There,
-    /// It was not there at the last look. A router that dies takes the way of several nodes, and not all of them notice in the same
-    /// moment: so who is in doubt keeps what it has and is given nothing.
+    /// Uncertain: the last poll found no route. A router failure affects several nodes, which notice it at
+    /// different times. A node in this state therefore keeps its groups, but gets no new ones.
     InDoubt,
-    /// It is lost.
+    /// Unreachable for several consecutive polls.
     Lost,
-    /// It was lost and is there again, not yet for long enough to be counted on.
+    /// Reachable again after a loss, but not yet for long enough to be considered stable.
     Returning,
 }
 
 impl Way {
-    /// Whether the last look found none.
+    /// Returns whether the last poll found no route.
     pub fn is_absent(self) -> bool {
         matches!(self, Self::InDoubt | Self::Lost)
     }
 
-    /// Whether it was lost, and is not back for good.
+    /// Returns whether the route was lost and is not stable again yet.
     pub fn is_missed(self) -> bool {
         matches!(self, Self::Lost | Self::Returning)
     }
 
-    /// Whether others can count on it.
+    /// Returns whether other nodes can rely on this node's route.
     pub fn is_sure(self) -> bool {
         matches!(self, Self::Unknown | Self::Unsaid | Self::There)
     }
 
-    /// Whether there is something to reach by it.
+    /// Returns whether the node has destinations to check on this side.
     pub fn is_known(self) -> bool {
         !matches!(self, Self::Unknown | Self::Unsaid)
     }
@@ -68,7 +70,7 @@ impl Way {
         }
     }
 
-    /// `None` from a program that does not say.
+    /// Converts the value in a probe. Returns `None` if the sender does not report it.
     fn of(said: WaySaid) -> Option<Self> {
         Some(match said {
             WaySaid::Nothing => return None,
@@ -81,49 +83,51 @@ impl Way {
     }
 }
 
-/// How much of its work a node can do for subscribers; more is greater.
+/// The level of service that a node can provide to subscribers, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Extent {
-    /// It cannot answer a LAC: its tunnels die.
+    /// No service: the node cannot answer LACs, so its tunnels time out.
     Nothing,
-    /// It keeps tunnels alive. Its subscribers' packets end here if the core is out of reach, and no new call gets in.
+    /// Partial service: the node keeps tunnels alive, but cannot set up new calls. If the core is
+    /// unreachable, it also drops subscriber traffic.
     Part,
-    /// All of it.
+    /// Full service.
     Whole,
 }
 
-/// What a node says of its ways.
+/// The reachability that a node reports to the other members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ways {
-    /// To the LACs.
+    /// The reachability of the LACs.
     pub lacs: Way,
-    /// To the core.
+    /// The reachability of the core.
     pub core: Way,
 }
 
 impl Ways {
-    /// Of a node that needs neither.
+    /// The state of a node that needs neither route.
     pub const UNSAID: Self = Self {
         lacs: Way::Unsaid,
         core: Way::Unsaid,
     };
 
-    /// What it can do by the last look.
+    /// Returns the service level according to the last poll.
     pub fn now(self) -> Extent {
         extent(!self.lacs.is_absent(), !self.core.is_absent())
     }
 
-    /// What others can count on.
+    /// Returns the service level that other nodes can rely on.
     pub fn surely(self) -> Extent {
         extent(self.lacs.is_sure(), self.core.is_sure())
     }
 
-    /// What it may still be able to do: only a way that is lost counts against it.
+    /// Returns the best-case service level, which only a confirmed loss reduces.
     pub fn perhaps(self) -> Extent {
         extent(self.lacs != Way::Lost, self.core != Way::Lost)
     }
 
-    /// Into what the others are told, also those whose program knows of one way only.
+    /// Writes the reachability into a probe's status, including the flags for older releases that track only
+    /// the LACs.
     pub(crate) fn say(self, standing: &mut Standing) {
         standing.wayless = self.perhaps() < Extent::Whole;
         standing.way_in_doubt = self.surely() < Extent::Whole;
@@ -131,7 +135,7 @@ impl Ways {
         standing.set_core(self.core.said());
     }
 
-    /// What another says.
+    /// Reads another member's reachability from its probe's status.
     pub(crate) fn heard(standing: &Standing) -> Self {
         let of_old = match (standing.wayless, standing.way_in_doubt) {
             (true, _) => Way::Lost,
@@ -145,8 +149,8 @@ impl Ways {
     }
 }
 
-/// Who has heard of nobody to reach, while others have, has not looked for him yet, as a new member whose table has just come: nobody can
-/// count on it.
+/// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
+/// node has not polled its routes yet, for example because it is new and has just received the table.
 pub(crate) fn compare(all: &mut BTreeMap<NodeId, Ways>) {
     let sides: [fn(&mut Ways) -> &mut Way; 2] = [|ways| &mut ways.lacs, |ways| &mut ways.core];
     for side in sides {

@@ -1,4 +1,4 @@
-//! Which LACs a node asks the kernel's routes for.
+//! Selects the LACs whose routes a node checks for reachability.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,14 +6,14 @@ use std::net::IpAddr;
 
 use crate::limits::WAY_LACS_MAX;
 
-/// At most [`WAY_LACS_MAX`] LACs, each with the address of ours that it speaks to. Chosen by a hash of the address, so that all
-/// nodes ask for the same ones and these lie in different networks.
+/// Up to [`WAY_LACS_MAX`] LACs, each with the local address of its tunnel. They are chosen by a hash of their
+/// address, so all nodes check the same LACs, spread over different networks.
 #[derive(Clone, Debug, Default)]
 pub struct Sample(BTreeMap<IpAddr, IpAddr>);
 
 impl Sample {
-    /// The LACs that have established tunnels, each with our address, any number of times. With `keep` nobody new comes in while
-    /// one of those chosen is still there.
+    /// Selects the sample from the (LAC, local address) pairs of all established tunnels, which may contain
+    /// duplicates. With `keep`, no LAC is added while any LAC of the current sample still has a tunnel.
     pub fn renew(&mut self, tunnels: impl IntoIterator<Item = (IpAddr, IpAddr)>, keep: bool) {
         let mut still = BTreeSet::new();
         let mut chosen = BTreeMap::new();
@@ -38,12 +38,12 @@ impl Sample {
         }
     }
 
-    /// No LAC has an established tunnel, or none was looked for yet.
+    /// Returns `true` if no LAC has an established tunnel, or no sample has been selected yet.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The LACs, each with our address.
+    /// Returns the sampled LACs, each with its local address.
     pub fn iter(&self) -> impl Iterator<Item = (IpAddr, IpAddr)> {
         self.0.iter().map(|(lac, own)| (*lac, *own))
     }

@@ -8,7 +8,8 @@ use crate::attributes::AttributeName;
 use crate::config::AttributeSettings;
 use crate::metrics::CounterRow;
 
-/// Attributes that are counted by name. A server chooses the names, so further ones share the row [`OTHERS`].
+/// Maximum attributes that are counted by name. The server controls the names, so all further attributes
+/// share the row [`OTHERS`].
 const NAMES_MAX: usize = 256;
 const OTHERS: &str = "(others)";
 
@@ -26,12 +27,14 @@ struct Count {
     reasons: Vec<&'static str>,
 }
 
-/// The counts since the process started. `None` stands for the attributes beyond [`NAMES_MAX`].
+/// Counts of ignored and rejected attributes since the process started. The key `None` collects the
+/// attributes beyond [`NAMES_MAX`].
 #[derive(Debug, Default)]
 pub struct AttributeCounts(BTreeMap<(Fate, Option<AttributeName>), Count>);
 
 impl AttributeCounts {
-    /// Counts a finding. Returns whether this attribute has not had this outcome for this reason before.
+    /// Counts an attribute's outcome. Returns true the first time that this combination of attribute, outcome
+    /// and reason occurs.
     pub fn note(&mut self, finding: &Finding<'_>) -> bool {
         let (fate, reason) = match finding.outcome {
             Outcome::Applied | Outcome::IgnoredOnPurpose | Outcome::UnknownName(_) => return false,
@@ -56,7 +59,7 @@ impl AttributeCounts {
             .retain(|(_, name), _| !name.as_ref().is_some_and(|name| settings.ignores(name)));
     }
 
-    /// For `status`: rejections first.
+    /// Returns the counts for `holdfast status`, with rejections first.
     pub fn report(&self) -> Vec<AttributeCount> {
         let row = |((fate, name), count): (&(Fate, Option<AttributeName>), &Count)| AttributeCount {
             attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
@@ -67,7 +70,7 @@ impl AttributeCounts {
         self.0.iter().map(row).collect()
     }
 
-    /// One row for each attribute.
+    /// Returns one metric row for each attribute and outcome.
     pub fn counters(&self) -> Vec<CounterRow> {
         let row = |count: AttributeCount| {
             let (name, help) = match count.rejected {

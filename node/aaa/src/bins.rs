@@ -11,19 +11,20 @@ use holdfast_protocol::Group;
 use super::pool::Seat;
 use crate::pool_slices::Part;
 
-/// From when on anybody may have what was released.
+/// The conditions under which a released address or prefix may be assigned to another user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rest {
     pub(super) free_at: Duration,
-    /// The log index of its release, or a later one: who has not applied that may still forward for its last user.
+    /// The Raft log index of the release, or a later one. A node that has not applied this index may still
+    /// forward to the previous user.
     pub(super) index: u64,
 }
 
-/// Names an address or a prefix in its pool.
+/// An integer that identifies an address or a prefix in its pool.
 pub(super) trait Number: Copy + Ord {
-    /// The next lower one, where there is a lower one.
+    /// Returns the previous value, which must exist.
     fn before(self) -> Self;
-    /// The next higher one, where there is a higher one.
+    /// Returns the next value, which must exist.
     fn after(self) -> Self;
 }
 
@@ -47,10 +48,10 @@ impl Number for u128 {
     }
 }
 
-/// See the module.
+/// The free addresses or prefixes of a pool, with one bin per part of the pool.
 #[derive(Debug)]
 pub(super) struct Bins<N> {
-    /// Only those with something in them.
+    /// Empty bins are removed.
     bins: BTreeMap<Part, Bin<N>>,
 }
 
@@ -61,12 +62,12 @@ impl<N> Default for Bins<N> {
     }
 }
 
-/// What is free of one part.
+/// The free entries in one part of the pool.
 #[derive(Debug)]
 struct Bin<N> {
-    /// Those that nobody had yet, as ranges: the first of each and its last.
+    /// Entries that were never assigned, as inclusive ranges from key to value.
     fresh: BTreeMap<N, N>,
-    /// Those that somebody had, with how they rest, longest ago first.
+    /// Released entries with their hold-downs, oldest first.
     released: BTreeSet<(Rest, N)>,
 }
 
@@ -84,7 +85,7 @@ impl<N: Number> Bin<N> {
         self.fresh.is_empty() && self.released.is_empty()
     }
 
-    /// Takes one out of the fresh ones, if it is one.
+    /// Removes `number` from the never-assigned ranges, if it is there.
     fn take(&mut self, number: N) {
         let Some((&first, &last)) = self.fresh.range(..=number).next_back() else {
             return;
@@ -103,34 +104,36 @@ impl<N: Number> Bin<N> {
 }
 
 impl<N: Number> Bins<N> {
-    /// Nobody had these yet.
+    /// Adds an inclusive range of never-assigned entries.
     pub(super) fn add(&mut self, part: Part, first: N, last: N) {
         self.bins.entry(part).or_default().fresh.insert(first, last);
     }
 
-    /// Somebody has it, or is the only one who may.
+    /// Removes a never-assigned entry that is now assigned or reserved.
     pub(super) fn take(&mut self, part: Part, number: N) {
         self.change(part, |bin| bin.take(number));
     }
 
-    /// Somebody had it; it rests.
+    /// Adds a released entry with its hold-down.
     pub(super) fn put(&mut self, part: Part, rest: Rest, number: N) {
         let bin = self.bins.entry(part).or_default();
         bin.take(number);
         bin.released.insert((rest, number));
     }
 
-    /// What was [`Self::put`] is somebody's again.
+    /// Removes an entry that was added with [`Self::put`] and is now assigned again.
     pub(super) fn take_back(&mut self, part: Part, rest: Rest, number: N) {
         self.change(part, |bin| {
             bin.released.remove(&(rest, number));
         });
     }
 
-    /// One for a session of the seat's group, which stays where it is. From the group's own slices if there is one; else from
-    /// those of other groups of this node, from which nobody else picks; else from any. Each time one that nobody had yet, then
-    /// the one that was released longest ago. `blocked` gives the first and the last of those around a number that cannot be given
-    /// out either.
+    /// Selects a free entry for a session, without removing it from the list.
+    ///
+    /// Searches the slices of the session's group first, then those of this node's other groups, which other
+    /// nodes do not normally allocate from, and finally all slices. Each step prefers a never-assigned entry,
+    /// and then the one released longest ago. If a number cannot be assigned, `blocked` returns the inclusive
+    /// range of unavailable numbers around it.
     pub(super) fn pick(
         &self,
         now: Duration,
@@ -153,13 +156,15 @@ impl<N: Number> Bins<N> {
             .or_else(|| rested(&mut self.around(seat.group)))
     }
 
-    /// Whether any has rested, be it that somebody may still forward for its last user.
+    /// Returns whether the hold-down time of any entry has passed, even if a node may still forward to its
+    /// previous user.
     pub(super) fn has_rested(&self, now: Duration) -> bool {
         let mut first = self.bins.values().filter_map(|bin| bin.released.first());
         first.any(|(rest, _)| rest.free_at <= now)
     }
 
-    /// All bins, from the group's own on and around, so that groups which look beyond their own slices do not all look at the same.
+    /// Iterates over all bins, starting at the group's own and wrapping around. Groups that have exhausted
+    /// their own slices therefore search different bins first.
     fn around(&self, group: Group) -> impl Iterator<Item = (Part, &Bin<N>)> {
         Part::of_group(group).flat_map(|home| {
             let behind = self.bins.range(home.to_last());
@@ -181,7 +186,7 @@ impl<N: Number> Bins<N> {
     }
 }
 
-/// The lowest fresh one of the first bin that has any.
+/// Returns the lowest never-assigned entry of the first bin that has one.
 fn lowest<'a, N: Number + 'a>(
     mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
@@ -196,7 +201,8 @@ fn lowest<'a, N: Number + 'a>(
     bins.find_map(|(_, bin)| bin.fresh.iter().find_map(free))
 }
 
-/// The highest one: whoever owns the slice picks from the other end.
+/// Returns the highest never-assigned entry of the first bin that has one. This avoids collisions with the
+/// slice's owner, which allocates from the low end.
 fn highest<'a, N: Number + 'a>(
     mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
@@ -211,7 +217,7 @@ fn highest<'a, N: Number + 'a>(
     bins.find_map(|(_, bin)| bin.fresh.iter().rev().find_map(free))
 }
 
-/// The one that was released longest ago, if it has rested.
+/// Returns the entry that was released longest ago, if its hold-down has ended.
 fn rested<'a, N: Number + 'a>(
     bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
     may: impl Fn(Rest) -> bool,

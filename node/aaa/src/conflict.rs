@@ -1,9 +1,9 @@
-//! Resolves address conflicts, in which a login is assigned an address or prefix that another session has. This module
-//! decides which names count as the same user, and whether the other session is replaced.
+//! Resolves address conflicts, in which a login is assigned an address or prefix that another session has.
+//! This module decides which names belong to the same user, and whether the other session is replaced.
 //!
-//! The session table only keeps addresses unique, and it compares names byte by byte, so it is given the result:
-//! [`Displaced::key`] names the session to replace, and `lns::inherited` passes on addresses that are still in
-//! hold-down under another spelling of the name.
+//! The session table only keeps addresses unique and compares names byte by byte, so it needs these decisions
+//! as input. [`Displaced::key`] names the session to replace, and `lns::inherited` transfers addresses that
+//! are still in hold-down under another spelling of the name.
 
 use std::collections::HashSet;
 
@@ -13,22 +13,22 @@ use holdfast_protocol::SessionIds;
 use crate::config::{AddressConflict, Config, UserConfig};
 use crate::names;
 
-/// Which names mean the same user. Letter case is ignored, as most RADIUS databases do, and so is the default realm,
-/// unless the configuration has several `[[user]]`s that differ only in these.
+/// Decides whether two names belong to the same user. It ignores letter case, as most RADIUS databases do,
+/// and the default realm. The exception is names for which several `[[user]]`s differ only in case or realm.
 #[derive(Clone, Debug, Default)]
 pub struct SameUser {
-    /// Folded names, without the default realm, that several local users share.
+    /// Case-folded names, without the default realm, that several local users share.
     case_sensitive: HashSet<Vec<u8>>,
     default_realm: Option<String>,
 }
 
 impl SameUser {
-    /// For these local users, without a default realm.
+    /// Creates a matcher for these local users, without a default realm.
     pub fn new(users: &[UserConfig]) -> Self {
         Self::in_realm(users, None)
     }
 
-    /// For the local users and the default realm of a configuration.
+    /// Creates a matcher for the local users and the default realm of a configuration.
     pub fn of(config: &Config) -> Self {
         Self::in_realm(&config.users, config.login.default_realm.as_deref())
     }
@@ -49,7 +49,7 @@ impl SameUser {
         self.default_realm.as_deref()
     }
 
-    /// Equal for all spellings of one user's name.
+    /// Returns a key that is equal for all spellings of one user's name.
     pub fn key(&self, name: impl AsRef<[u8]>) -> Vec<u8> {
         let folded = names::folded(self.short(name.as_ref()));
         match self.case_sensitive.contains(&folded) {
@@ -63,7 +63,7 @@ impl SameUser {
         self.case_sensitive.contains(&names::folded(self.short(name)))
     }
 
-    /// Whether two names mean one user.
+    /// Returns whether two names belong to the same user.
     pub fn matches(&self, one: impl AsRef<[u8]>, other: impl AsRef<[u8]>) -> bool {
         let (one, other) = (one.as_ref(), other.as_ref());
         one == other || (names::eq_folded(self.short(one), self.short(other)) && !self.is_case_sensitive(one))
@@ -82,34 +82,35 @@ impl SameUser {
     }
 }
 
-/// A login that is assigned a particular address or prefix.
+/// A login that is assigned a specific address or prefix.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
-    /// The name as the subscriber sent it, and as its row will have it, in the form of [`names::text`].
+    /// The user name as the subscriber sent it and as the session's row will store it, converted by
+    /// [`names::text`].
     pub user: &'a str,
-    /// Its session.
+    /// The session that is logging in.
     pub session: SessionIds,
     /// `[ppp] address_conflict`.
     pub conflict: AddressConflict,
-    /// As in [`super::Seat::horizon`].
+    /// See [`super::Seat::horizon`].
     pub horizon: u64,
 }
 
-/// The session that has the address or prefix.
+/// The session that currently has the claimed address or prefix.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rival<'a> {
     pub(super) user: &'a str,
     pub(super) session: SessionIds,
-    /// It has only reserved it, and is still negotiating.
+    /// The session has only reserved the address, and is still negotiating.
     pub(super) is_pending: bool,
 }
 
-/// A session that loses its address or prefix to a new one, and ends.
+/// A session that is terminated because a new session takes its address or prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Displaced {
-    /// Which.
+    /// The session to terminate.
     pub session: SessionIds,
-    /// The table does not know that it has the address, so the node must end it.
+    /// The session's address is not in the table yet, so the node must terminate the session itself.
     pub is_pending: bool,
     has_other_name: bool,
 }
@@ -124,7 +125,8 @@ impl Claim<'_> {
         }
     }
 
-    /// What becomes of a rival that may be replaced; `None` if it is the claiming session itself.
+    /// Returns the session to displace, or `None` if it is the claiming session itself. The policy must allow
+    /// the replacement.
     pub(super) fn displace(&self, rival: Rival<'_>) -> Option<Displaced> {
         (rival.session != self.session).then_some(Displaced {
             session: rival.session,
@@ -135,7 +137,7 @@ impl Claim<'_> {
 }
 
 impl Displaced {
-    /// How the new session's row names it to the table.
+    /// Returns the key by which the new session's row refers to the displaced session.
     pub fn key(self) -> SessionKey {
         SessionKey {
             any_user: self.has_other_name,

@@ -10,15 +10,15 @@ use crate::config::FilterConfig;
 use crate::dataplane::filter::{Answer, Counts, Filter, FilterSet, Rule};
 use crate::metrics::CounterRow;
 
-/// Stands for a filter's name where a server has brought the rules along.
+/// The filter name used for rules that a RADIUS server sends inline.
 const BROUGHT: &str = "nas-filter-rule";
 
 /// The traffic that a session's filter applies to. A session's row stores it as a suffix of the filter's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scope {
-    /// `None` for both.
+    /// `None` means both directions.
     pub direction: Option<Direction>,
-    /// `None` for both.
+    /// `None` means both address families.
     family: Option<Family>,
 }
 
@@ -51,7 +51,7 @@ impl Scope {
         Self::of(direction, Family::V4).for_both_families()
     }
 
-    /// What is left of this scope without the `others`.
+    /// Returns the parts of this scope that none of the `others` covers.
     pub fn without(self, others: &[Self]) -> Vec<Self> {
         let includes = |scope: &Self, direction, family| {
             scope.direction.is_none_or(|own| own == direction) && scope.family.is_none_or(|own| own == family)
@@ -74,18 +74,19 @@ impl Scope {
             .collect()
     }
 
-    /// The same direction of both address families.
+    /// Extends the scope to both address families.
     pub const fn for_both_families(self) -> Self {
         Self { family: None, ..self }
     }
 
-    /// The name with this scope's suffix.
+    /// Returns `name` with this scope's suffix.
     pub fn name(self, name: &str) -> String {
         let suffix = Self::SUFFIXES.iter().find(|(_, scope)| *scope == self);
         format!("{name}{}", suffix.map_or("", |(suffix, _)| suffix))
     }
 
-    /// The configured name and the scope that a name stands for. A configured name wins over reading its end as a suffix.
+    /// Splits a name into the configured name and the scope of its suffix. An exact match with a configured
+    /// name takes precedence.
     pub fn resolve(name: &str, is_configured: impl Fn(&str) -> bool) -> Option<(&str, Self)> {
         let scoped = Self::SUFFIXES
             .iter()
@@ -113,20 +114,20 @@ impl Scope {
     }
 }
 
-/// All of them.
+/// The configured filters, indexed by name.
 #[derive(Debug, Default)]
 pub struct Filters {
-    /// In the file's order.
+    /// In configuration order.
     filters: Vec<Arc<Filter>>,
-    /// What each of them answers to a denied packet.
+    /// Each filter's reply to a denied packet.
     answers: Vec<Answer>,
     by_name: HashMap<String, usize>,
-    /// Of all rules that servers bring along.
+    /// Shared counters for all inline rules from RADIUS servers.
     brought: Arc<Counts>,
 }
 
 impl Filters {
-    /// Of the configuration. Those that were there `before` go on counting.
+    /// Builds the configured filters. Filters that also exist in `before` keep their counters.
     pub fn new(filters: &[FilterConfig], before: &Self) -> Self {
         let made = |config: &FilterConfig| {
             let counts = before.get(&config.name).map(|known| known.counts().clone());
@@ -149,17 +150,18 @@ impl Filters {
         }
     }
 
-    /// The filter of this name.
+    /// Returns the filter with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<Filter>> {
         Some(&self.filters[*self.by_name.get(name)?])
     }
 
-    /// The filter that an entry of a session's list stands for, with or without the suffix of a [`Scope`].
+    /// Resolves an entry of a session's filter list, which may have a [`Scope`] suffix.
     pub fn scoped(&self, name: &str) -> Option<Arc<Filter>> {
         let (name, scope) = Scope::resolve(name, |name| self.by_name.contains_key(name))?;
         let place = self.by_name[name];
         let filter = &self.filters[place];
-        // The last rule decides about packets that match none, so a filter without rules must not get any.
+        // Do not add exemptions to an empty filter. They would change its default action, which depends on
+        // the last rule.
         if scope == Scope::ALL || filter.rules().is_empty() {
             return Some(filter.clone());
         }
@@ -172,10 +174,11 @@ impl Filters {
         )))
     }
 
-    /// What the packet threads do with a session that has these filters, and rules of its own.
+    /// Builds the filter set for a session with these named filters and inline rules.
     ///
     /// # Errors
-    /// What is not known: nothing may pass then, for what the filter would have let is not known either.
+    /// Returns the unknown name or invalid rule. The caller must then block all traffic, because the intended
+    /// restrictions are unknown.
     pub fn set<'a>(&self, names: &'a [String], rules: &'a [String]) -> Result<FilterSet, &'a str> {
         let named = names.iter().map(|name| self.scoped(name).ok_or(name.as_str()));
         let mut filters = named.collect::<Result<Vec<_>, _>>()?;
@@ -190,7 +193,7 @@ impl Filters {
         Ok(FilterSet::Filters(filters))
     }
 
-    /// What they have denied.
+    /// Returns the metrics for denied packets and redirects.
     pub fn counters(&self) -> Vec<CounterRow> {
         let named = self.filters.iter().map(|filter| (filter.name(), filter.counts()));
         let all = named.chain([(BROUGHT, &self.brought)]);

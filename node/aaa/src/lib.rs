@@ -1,9 +1,11 @@
 //! Authentication, authorization and accounting (AAA), and address assignment.
 //!
-//! * `local` authenticates the users in the configuration file, and `radius` is the RADIUS codec and client.
-//! * `login`, `policy` and `filters` complete the profile of an accepted subscriber.
-//! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `bins` is their free list, `pool_slices` divides a
-//!   pool among the tunnel groups, `resting` tracks the hold-down, and `conflict` resolves address conflicts.
+//! * `local_users` authenticates the users in the configuration file, and `radius` is the RADIUS codec and
+//!   client.
+//! * `login_defaults`, `policy` and `filters` complete the profile of an accepted subscriber.
+//! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
+//!   `pool_slices` divides a pool among the tunnel groups, `hold_down` delays reuse, and `address_conflict`
+//!   resolves conflicts.
 //! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.
 //!
 //! No module does I/O. The caller passes in the time, a user's sessions and the rows of the session table.

@@ -15,14 +15,15 @@ use crate::config::{Config, Mppe, UserConfig, UserPrefixes};
 use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Route, Service};
 use crate::names;
 
-/// What an unknown user's proof is checked against; its outcome is not used.
+/// Dummy password that an unknown user's credentials are checked against, to equalize timing. The result is
+/// ignored.
 const DECOY: [u8; 16] = [0; 16];
 
 /// All local users by name.
 #[derive(Debug)]
 pub struct LocalUsers {
     users: HashMap<Vec<u8>, LocalUser>,
-    /// By name in small letters: the name as it is written, unless several differ in letter case alone.
+    /// Maps a case-folded name to the configured name, or to `None` if several names differ only in case.
     in_small_letters: HashMap<Vec<u8>, Option<Vec<u8>>>,
     same_user: SameUser,
     decoy: Secret,
@@ -42,27 +43,27 @@ struct LocalUser {
     ipv6: UserPrefixes,
 }
 
-/// Why a user may not come in. For our own logs; the peer hears [`Rejection::message`].
+/// Why a login is rejected. This is only logged; the peer receives [`Rejection::message`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// No such user.
     #[error("unknown user")]
     UnknownUser,
-    /// The proof is wrong, or none was given.
+    /// The password or CHAP response is wrong or missing.
     #[error("wrong password")]
     WrongPassword,
-    /// The password was right.
+    /// The password is correct, but the user has reached the session limit.
     #[error("the user already has {open} sessions, and max_sessions is {limit}")]
     TooManySessions {
-        /// Sessions that the user has.
+        /// The user's current number of sessions.
         open: u32,
-        /// As configured.
+        /// The configured `max_sessions`.
         limit: u32,
     },
 }
 
 impl LocalUsers {
-    /// The users of a configuration, with its default realm. A reload makes a new one.
+    /// Loads the users and the default realm of a configuration. A reload creates a new instance.
     pub fn of(config: &Config) -> Self {
         Self {
             same_user: SameUser::of(config),
@@ -70,7 +71,7 @@ impl LocalUsers {
         }
     }
 
-    /// These users, without a default realm.
+    /// Loads these users, without a default realm.
     pub fn new(users: &[UserConfig]) -> Self {
         let user = |user: &UserConfig| LocalUser {
             name: user.name.clone(),
@@ -108,7 +109,7 @@ impl LocalUsers {
         }
     }
 
-    /// Which names mean the same user.
+    /// Returns the matcher that decides whether two names belong to the same user.
     pub fn same_user(&self) -> &SameUser {
         &self.same_user
     }
@@ -124,7 +125,7 @@ impl LocalUsers {
         self.find_in_any_case(name).or_else(in_default_realm)
     }
 
-    /// Routers write names in any letter case.
+    /// Looks up the exact name first, and then ignores case, because CPEs send names in any letter case.
     fn find_in_any_case(&self, name: &[u8]) -> Option<&LocalUser> {
         let other_case = || {
             let written = self.in_small_letters.get(&names::folded(name))?.as_ref()?;
@@ -133,7 +134,8 @@ impl LocalUsers {
         self.users.get(name).or_else(other_case)
     }
 
-    /// Checks name and proof, then the user's limit. `open_sessions` says how many sessions a user has.
+    /// Authenticates a user, and checks the session limit. `open_sessions` returns a user's current number of
+    /// sessions.
     pub fn judge(
         &self,
         request: &AuthRequest,
@@ -165,12 +167,12 @@ impl LocalUsers {
     }
 }
 
-/// Holds the sessions that a user has against his limit, whoever set it.
+/// Checks a user's number of sessions against the limit from the configuration or from RADIUS.
 ///
 /// # Errors
-/// There are as many already.
+/// The user has reached the limit.
 pub fn within_limit(profile: &Profile, open_sessions: impl FnOnce(&str) -> u32) -> Result<(), Rejection> {
-    // A fixed address bounds its user to one session by itself: the redial replaces the stale one.
+    // A fixed address already limits its user to one session, because a new login replaces the stale session.
     let (Some(limit), None | Some(Assignment::Pool(_))) = (profile.max_sessions, &profile.ipv4) else {
         return Ok(());
     };
@@ -190,7 +192,7 @@ impl LocalUser {
 }
 
 impl Rejection {
-    /// What the peer is told.
+    /// Returns the failure message to send to the peer.
     pub fn message(&self) -> &'static str {
         match self {
             Self::UnknownUser | Self::WrongPassword => "Authentication failed",

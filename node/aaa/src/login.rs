@@ -8,19 +8,19 @@ use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
 /// Why an accepted subscriber gets no address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAddress {
-    /// All IPv4 pools are for subscribers who are assigned to them by name.
+    /// No pool is assigned to the subscriber, and no IPv4 pool is a default pool.
     #[error(
         "no address or pool is assigned to this subscriber, and every [[pool]] has default = false; \
          send Framed-IP-Address or Framed-Pool, or set [login] pool"
     )]
     NoDefaultPool,
-    /// What the subscriber was assigned is switched off.
+    /// The subscriber was assigned only address families that are disabled.
     #[error("this subscriber has no address of a family that [login] ipv4 and ipv6 allow")]
     NoFamily,
 }
 
-/// Fills in the pools that the profile leaves open, and removes the address families that are switched off.
-/// `lac` is the name of the subscriber's `[[lac]]`.
+/// Sets the default pools where the profile names none, and removes disabled address families. `lac` is the
+/// name of the subscriber's `[[lac]]`.
 ///
 /// # Errors
 /// The subscriber would have no address.
@@ -31,7 +31,7 @@ pub fn complete(config: &Config, lac: &str, profile: &mut Profile) -> Result<(),
         let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
         of_lac.or_else(|| kind(&login.pools).clone())
     };
-    // A RADIUS reply without a prefix leaves the choice open, whereas a [[user]] without one has `ipv6 = false`.
+    // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
     let by_radius = !profile.identity.server_group.is_empty();
     let choice = |named, has| PrefixChoice {
         config,
@@ -72,7 +72,7 @@ pub fn complete(config: &Config, lac: &str, profile: &mut Profile) -> Result<(),
 /// Chooses the pool for one kind of IPv6 prefix.
 struct PrefixChoice<'c> {
     config: &'c Config,
-    /// By `[[lac]]` or `[login]`.
+    /// The default pool that `[[lac]]` or `[login]` names.
     named: Option<String>,
     /// Whether a pool has prefixes of this kind.
     has: fn(&PoolConfig) -> bool,

@@ -9,18 +9,19 @@ use crate::config::{Config, FilterConfig, PolicyConfig};
 use crate::lns::change::Change;
 use crate::lns::profile::{Profile, Service};
 
-/// All of them by name.
+/// The configured policies and filter names.
 #[derive(Debug, Default)]
 pub struct Policies {
     by_name: HashMap<String, PolicyConfig>,
     filters: HashSet<String>,
-    /// Stands for every name that is not known; `None`: whoever has one is refused.
+    /// The policy that replaces an unknown name. With `None`, such a login is rejected.
     fallback: Option<String>,
-    /// For subscribers for whom no policy is named.
+    /// The policy for subscribers whose profile names none.
     default: Option<String>,
 }
 
-/// A session would be held to something that is not there: better none than one without limits.
+/// A profile names a policy or filter that is not configured. Rejecting the login is safer than allowing an
+/// unrestricted session.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the configuration has no [[policy]] or [[filter]] {0:?}; add it, or set a fallback policy in [aaa] \
@@ -29,14 +30,15 @@ pub struct Policies {
 pub struct UnknownPolicy(pub String);
 
 struct Completed {
-    /// The names that the fallback stands for.
+    /// The unknown names that the fallback policy replaced.
     unknown: Vec<String>,
     /// Whether a policy is named for the upload, and for the download.
     has_policy: [bool; 2],
 }
 
 impl Policies {
-    /// Of the configuration; a reload makes new ones. `fallback` names the policy of those for whom an unknown one is named.
+    /// Loads the policies; a reload creates a new instance. `fallback` names the policy that replaces unknown
+    /// names.
     pub fn new(policies: &[PolicyConfig], filters: &[FilterConfig], fallback: Option<&str>) -> Self {
         let named = |policy: &PolicyConfig| (policy.name.clone(), policy.clone());
         Self {
@@ -47,7 +49,7 @@ impl Policies {
         }
     }
 
-    /// The same of a whole configuration.
+    /// Loads the policies of a configuration, including its default and fallback policies.
     pub fn of(config: &Config) -> Self {
         let fallback = config.aaa.unknown_policy.as_deref();
         Self {
@@ -61,19 +63,19 @@ impl Policies {
         self.resolve(name).is_some()
     }
 
-    /// Whether `[aaa] unknown_policy` stands for names that are not known.
+    /// Returns whether `[aaa] unknown_policy` is set.
     pub fn has_fallback(&self) -> bool {
         self.fallback.is_some()
     }
 
-    /// The policy or filter that a name stands for, and the traffic that it is named for.
+    /// Splits a name into the configured policy or filter name and the scope of its suffix.
     pub fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, Scope)> {
         Scope::resolve(name, |name| {
             self.by_name.contains_key(name) || self.filters.contains(name)
         })
     }
 
-    /// [`Self::complete`] for a subscriber, who gets `[aaa] default_policy` for each direction that no policy is named for.
+    /// Like [`Self::complete`], but also applies `[aaa] default_policy` to each direction that has no policy.
     pub fn complete_login(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
         let Completed { unknown, has_policy } = self.apply(profile)?;
         let scope = match has_policy {
@@ -91,11 +93,11 @@ impl Policies {
         Ok(unknown)
     }
 
-    /// Completes a profile by the policies that it names: its own, and those of Filter-Id. What the profile says itself counts more,
-    /// and a policy named earlier more than a later one. The filters are those of the policies and those that Filter-Id names itself, in
-    /// the order in which they are named.
+    /// Fills in a profile from the policies that it names directly or through Filter-Id. The profile's own
+    /// values take precedence, followed by the policies in order. The resulting filters are those of the
+    /// policies and those named by Filter-Id, in the order in which they are named.
     ///
-    /// Returns the names that are not known, where the fallback stands for them.
+    /// Returns the unknown names that the fallback policy replaced.
     pub fn complete(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
         self.apply(profile).map(|completed| completed.unknown)
     }
@@ -143,7 +145,8 @@ impl Policies {
         Ok(Completed { unknown, has_policy })
     }
 
-    /// Lists a filter once. A filter that is named for each direction is listed without a suffix, which every release understands.
+    /// Adds a filter name unless it is already listed. Entries for both directions are merged into one name
+    /// without a suffix, which every release understands.
     pub fn add_filter(&self, filters: &mut Vec<String>, name: String) {
         let (plain, scope) = self.resolve(&name).unwrap_or((&name, Scope::ALL));
         let halves = [Direction::Up, Direction::Down].map(Scope::both_families);
@@ -159,9 +162,12 @@ impl Policies {
         }
     }
 
-    /// Completes a change by the policies and filters that it names. All of them take the place of the session's filters; the rates of a
-    /// policy that of the session's, unless the change says others. Where filters alone are named the rates stay. A name that is not
-    /// known is an error here whatever the fallback: the server hears of it, and the session stays as it is.
+    /// Expands the policies and filters that a CoA change names. Their filters replace the session's filters.
+    /// A policy's rates replace the session's rates, unless the change sets rates explicitly. If only filters
+    /// are named, the rates stay unchanged.
+    ///
+    /// An unknown name is an error even with a fallback policy, so the server gets a NAK and the session is
+    /// unchanged.
     pub fn complete_change(&self, change: &mut Change) -> Result<(), UnknownPolicy> {
         if change.policy.is_none() && change.policy_down.is_none() && change.filters.is_none() {
             return Ok(());
@@ -208,14 +214,15 @@ impl Policies {
     }
 }
 
-/// `direction` is the one that the policy is named for; `None` for both.
+/// Copies a policy's values into the unset fields of a profile, for one `direction` or, with `None`, for
+/// both.
 fn fill(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Direction>) {
     let seconds = |timeout: std::time::Duration| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
     let service = &mut profile.service;
     if service.policy.is_empty() {
         service.policy.clone_from(&policy.name);
     } else if direction == Some(Direction::Down) && service.policy != policy.name {
-        // The first of two: the session shows both.
+        // The directions have different policies, so the session shows both names.
         service.policy = format!("{}/{}", service.policy, policy.name);
     }
     if direction != Some(Direction::Down) && service.rate_up == 0 {

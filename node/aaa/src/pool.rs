@@ -1,22 +1,22 @@
 //! Allocates IPv4 addresses to subscribers from the address pools.
 //!
-//! An allocation is tentative until the session table accepts it, because `apply` enforces that addresses are unique in
-//! the cluster. This module only makes rejections rare. It prefers the user's last address, then an address from the
-//! slices of the session's tunnel group ([`crate::pool_slices`]), then any other. Within each of these it prefers an
-//! address that was never used, then the one released longest ago (see `stock` and [`super::bins`]), and takes an
-//! address that ends in .0 or .255 last. Members therefore seldom pick the same address, and each owner announces whole
-//! slices.
+//! An allocation is tentative until the session table accepts it, because `apply` enforces that addresses are
+//! unique in the cluster. This module only makes rejections rare. It prefers the user's last address, then an
+//! address from the slices of the session's tunnel group ([`crate::pool_slices`]), then any other. Within
+//! each of these it prefers an address that was never used, then the one released longest ago (see
+//! `free_addresses` and [`super::bins`]), and takes an address that ends in .0 or .255 last. Members
+//! therefore seldom pick the same address, and each owner announces whole slices.
 //!
-//! A released address is in hold-down for 30 s before another user gets it, because packets for the previous user may
-//! still be in flight. The same user can get it back at once. In a cluster, the hold-down continues until every node
-//! that still forwards has applied the release ([`Seat::horizon`]), or until any node that has not must have stopped
-//! forwarding.
+//! A released address is in hold-down for 30 s before another user gets it, because packets for the previous
+//! user may still be in flight. The same user can get it back at once. In a cluster, the hold-down continues
+//! until every node that still forwards has applied the release ([`Seat::horizon`]), or until any node that
+//! has not must have stopped forwarding.
 //!
 //! ```text
 //!            reserve              confirm            release
 //!    free ------------> reserved ---------> in use ----------> hold-down --30 s--> free
 //!     ^                    |
-//!     +---- cancel --------+   (or after RESERVATION_LIFE, if its owner has vanished)
+//!     +---- cancel --------+   (or after RESERVATION_TIMEOUT, if its session has vanished)
 //!                          +---- refused ---------------------> hold-down
 //! ```
 
@@ -42,57 +42,60 @@ use crate::config::{PoolConfig, UserConfig, is_host, odd_end};
 mod seed;
 mod stock;
 
-/// How long a released address waits before another user gets it: 30 s, and a little longer than the table asks for, whose
-/// clock runs in steps.
+/// Time before a released address may be assigned to another user. It is slightly longer than the table's 30
+/// s, because table time advances in steps.
 pub const REST: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
-/// How long a reservation lasts that is neither confirmed nor cancelled: longer than any setup may take.
+/// A reservation that is neither confirmed nor cancelled expires after this time, which exceeds the longest
+/// session setup.
 pub const RESERVATION_LIFE: Duration = Duration::from_secs(11 * 60);
 
-/// Of addresses that have rested and that nobody gets yet.
+/// Added to the "pool exhausted" message if addresses are held down for longer than 30 s.
 const WAITING: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
     \"holdfast cluster status\"; also after a promotion)";
 
-/// All pools of the node and who has which address. Every `now` is a time since one arbitrary fixed origin.
+/// The node's IPv4 pools and address assignments. All `now` arguments are relative to the same arbitrary
+/// origin.
 #[derive(Debug, Default)]
 pub struct Pools {
     pools: Vec<Pool>,
-    /// Our own addresses.
+    /// The pools' gateway addresses, which belong to the LNS.
     gateways: BTreeSet<Ipv4Addr>,
-    /// Addresses kept for users who always have the same one.
+    /// The static addresses of local users.
     fixed: BTreeMap<Ipv4Addr, String>,
     held: BTreeMap<Ipv4Addr, Holder>,
-    /// Those of `held` that are only reserved, oldest first.
+    /// The addresses in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
     released: BTreeMap<Ipv4Addr, Released>,
-    /// What the session table gives to its last user alone.
+    /// Addresses in hold-down, which the session table assigns only to their previous user.
     resting: Resting<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`SameUser::key`].
     last: HashMap<Vec<u8>, Ipv4Addr>,
     users: SameUser,
-    /// So long after it has rested anybody may have an address whoever has applied its release.
+    /// This long after its hold-down, an address may be reassigned even if some node has not applied its
+    /// release.
     wait: Duration,
 }
 
 #[derive(Debug)]
 struct Pool {
     config: PoolConfig,
-    /// What may be picked: neither held nor fixed nor a gateway.
+    /// The addresses that can be allocated, which excludes held, fixed and gateway addresses.
     stock: Stock,
-    /// Picks that found nothing.
+    /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
-    /// Prefixes that a reload has taken from it.
+    /// The pool's prefixes in earlier configurations, including those that a reload has removed.
     former: Vec<Ipv4Net>,
 }
 
-/// For which session an address is picked.
+/// The context in which an address or prefix is allocated for a session.
 #[derive(Clone, Copy)]
 pub struct Seat<'a> {
-    /// The group of its tunnel.
+    /// The session's tunnel group.
     pub group: Group,
-    /// Which groups are this node's. Of their slices nobody else picks, or seldom.
+    /// Returns whether this node owns a group. Other nodes rarely allocate from the slices of such a group.
     pub is_own: &'a dyn Fn(Group) -> bool,
-    /// The last log entry that every node has applied which may still forward for those who were released by it, or before. `u64::MAX`
-    /// in a node alone.
+    /// The last Raft log index that every node that may still forward has applied. No node still forwards to
+    /// the previous user of an address released up to this index. `u64::MAX` on a standalone node.
     pub horizon: u64,
 }
 
@@ -116,7 +119,7 @@ struct Reservation {
     since: Duration,
     /// The hold-down that continues if the reservation is cancelled.
     rest: Rest,
-    /// For which session, if the address was assigned by name.
+    /// The reserving session, if this is a fixed address.
     session: Option<SessionIds>,
 }
 
@@ -124,7 +127,8 @@ struct Reservation {
 enum Hold {
     /// Not in use yet. Boxed, because few addresses are in this state.
     Reserved(Box<Reservation>),
-    /// By which session, so that the end of a replaced one does not free what its successor has.
+    /// In use by this session. The IDs ensure that the end of a replaced session does not free its
+    /// successor's address.
     InUse(SessionIds),
 }
 
@@ -134,10 +138,10 @@ struct Released {
     user: CompactString,
 }
 
-/// Why there is no address.
+/// Why an address could not be allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PickError {
-    /// Every address is taken or rests.
+    /// Every address is in use or in hold-down.
     #[error(
         "the pool \"{pool}\" has no free address: all {size} are in use or in the 30 s hold-down{}; \
          add a prefix to the pool and reload",
@@ -146,26 +150,27 @@ pub enum PickError {
     Exhausted {
         /// Name of the pool.
         pool: String,
-        /// Addresses that subscribers may have.
+        /// Number of assignable addresses in the pool.
         size: u64,
-        /// Some have rested, but a member may still forward for their last users.
+        /// Some addresses are held down for longer, because a member may still forward to their previous
+        /// users.
         waiting: bool,
     },
-    /// Nobody gets a new address from it.
+    /// The pool is being drained and assigns no new addresses.
     #[error("the pool \"{0}\" is being drained (drain = true)")]
     Draining(String),
-    /// A reload has removed it.
+    /// The pool is not configured, for example because a reload has removed it.
     #[error("the pool \"{0}\" does not exist")]
     NoPool(String),
-    /// The fixed address is in a session that the policy does not replace.
+    /// The fixed address is used by a session that `address_conflict` does not allow to be replaced.
     #[error("the address {address} is in use by \"{user}\"")]
     Taken {
         /// The address.
         address: Ipv4Addr,
-        /// Who has it.
+        /// The address's current user.
         user: String,
     },
-    /// The fixed address was somebody else's, for whom a member may still forward.
+    /// The fixed address is in hold-down, because a member may still forward to its previous user.
     #[error(
         "the address {address} was just released by \"{user}\" and is in hold-down for up to 30 s, until \
          every member has applied the release (up to isolation_limit after a promotion)"
@@ -173,25 +178,25 @@ pub enum PickError {
     Resting {
         /// The address.
         address: Ipv4Addr,
-        /// Who had it.
+        /// The address's previous user.
         user: String,
     },
 }
 
 impl Pools {
-    /// Empty pools. Then hand in the session table by [`Pools::seed`].
+    /// Creates pools without any assignments. Call [`Pools::seed`] next to load the session table's state.
     pub fn new(pools: &[PoolConfig], users: &[UserConfig]) -> Self {
         let mut this = Self::default();
         this.configure(pools, users);
         this
     }
 
-    /// Sets which names mean one user. [`Self::configure`] resets this, and knows no default realm.
+    /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
     pub fn set_same_user(&mut self, users: SameUser) {
         self.users = users;
     }
 
-    /// Goes over to another configuration. Nobody loses an address, even one that lies in no pool any more.
+    /// Applies a new configuration. Sessions keep their addresses, even those that are no longer in any pool.
     pub fn configure(&mut self, pools: &[PoolConfig], users: &[UserConfig]) {
         let pools: Vec<_> = pools.iter().filter(|pool| !pool.prefixes.is_empty()).collect();
         self.gateways = pools.iter().map(|pool| pool.gateway).collect();
@@ -210,7 +215,7 @@ impl Pools {
         self.pools = pools.iter().map(pool).collect();
     }
 
-    /// What may be picked from a pool as things are.
+    /// Builds a pool's free list from the current assignments.
     fn stock(&self, config: &PoolConfig) -> Stock {
         let mut stock = Stock::new(config);
         let kept = self
@@ -227,12 +232,12 @@ impl Pools {
         stock
     }
 
-    /// How long after a release every node has applied it or forwards no more; in a cluster.
+    /// Sets the time after which every cluster node has either applied a release or stopped forwarding.
     pub fn set_isolation_wait(&mut self, wait: Duration) {
         self.wait = wait;
     }
 
-    /// An address that is in use by a row of the session table.
+    /// Marks an address as used by a session in the session table.
     pub fn restore(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
         self.resting.end(address);
         self.hold(
@@ -244,8 +249,8 @@ impl Pools {
         );
     }
 
-    /// An address that the session table remembers as released, at log index `index` at the latest: from `free_at` on anybody may have
-    /// it, until then only `user`.
+    /// Restores a hold-down from the session table. The address was released at or before log index `index`,
+    /// and only `user` may get it until `free_at`.
     pub fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
         if !self.held.contains_key(&address) {
             let user = user.into();
@@ -260,8 +265,8 @@ impl Pools {
         }
     }
 
-    /// Picks an address from the pool of this name, or from the first, and keeps it apart until `confirm` or
-    /// `cancel`.
+    /// Allocates an address from the named pool, or else from the first default pool. The address stays
+    /// reserved until `confirm` or `cancel` is called.
     pub fn reserve(
         &mut self,
         now: Duration,
@@ -272,7 +277,7 @@ impl Pools {
         self.expire_reservations(now);
         let position = self.position(pool)?;
         let successor = |at: &usize| self.position(Some(self.pools[*at].config.next.as_deref()?)).ok();
-        // The chain of `next` keys may be a ring.
+        // The chain of `next` keys may form a cycle.
         let chain: Vec<usize> = std::iter::successors(Some(position), successor)
             .take(self.pools.len())
             .collect();
@@ -297,7 +302,7 @@ impl Pools {
         Ok(address)
     }
 
-    /// The pool of this name, or the first default pool that is not being drained.
+    /// Returns the index of the named pool, or else of the first default pool that is not being drained.
     fn position(&self, name: Option<&str>) -> Result<usize, PickError> {
         let Some(name) = name else {
             let first = self
@@ -360,23 +365,25 @@ impl Pools {
             .is_some_and(|holder| self.users.matches(holder, user))
     }
 
-    /// The last user of a resting address, unless the table has it under exactly the name `user`.
+    /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
     fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&Last> {
         let last = self.resting.all().get(&address)?;
         (last.still_rests(now) && last.user != user).then_some(last)
     }
 
-    /// The other name under which an address that is reserved for `user` still rests in the table, if any.
+    /// Returns the name under which the table still holds down an address that is reserved for `user`, if it
+    /// is a different name.
     pub fn inherited_from(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&str> {
         self.last_user(now, address, user).map(|last| last.user.as_str())
     }
 
-    /// The session table accepted the session with this address.
+    /// Marks a reserved address as in use, after the session table has accepted the session.
     pub fn confirm(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
         self.restore(address, user, session);
     }
 
-    /// The proposal came to nothing and the subscriber never had the address: it is free at once. In use, it stays.
+    /// Cancels a reservation without starting a hold-down, because the subscriber never had the address. Does
+    /// nothing if the address is in use.
     pub fn cancel(&mut self, address: Ipv4Addr) {
         if let Some(Holder {
             hold: Hold::Reserved(reservation),
@@ -387,7 +394,8 @@ impl Pools {
         }
     }
 
-    /// The session table, which has applied `index`, knows better: it is in use, or rests. Nobody gets it before it could have rested.
+    /// Cancels a reservation that the table rejected at log index `index`, because the address is in use or
+    /// in hold-down there. Starts a full hold-down.
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
         if let Some(Holder {
             hold: Hold::Reserved(_),
@@ -401,8 +409,8 @@ impl Pools {
         }
     }
 
-    /// The session with this address is gone from the session table, which has applied `index`. Nothing happens if another has taken
-    /// it over.
+    /// Starts the hold-down of an address whose session the table removed by log index `index`. Does nothing
+    /// if another session has taken over the address.
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
         let ours = |holder: &&Holder| holder.hold == Hold::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
@@ -413,17 +421,18 @@ impl Pools {
         }
     }
 
-    /// Takes an address that is in use for free: a mistake, to show what the session table makes of it.
+    /// Deliberately marks an address in use as free, so that tests can check how the session table handles a
+    /// duplicate.
     pub fn forget(&mut self, address: Ipv4Addr) {
         self.free(address, Rest::default());
     }
 
-    /// Who has an address, whether reserved or in use.
+    /// Returns the user for whom an address is reserved or in use.
     pub fn holder(&self, address: Ipv4Addr) -> Option<&str> {
         self.held.get(&address).map(|holder| holder.user.as_str())
     }
 
-    /// For `holdfast status`.
+    /// Returns the usage of each pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PoolStatus> {
         self.pools
             .iter()
@@ -431,17 +440,17 @@ impl Pools {
             .collect()
     }
 
-    /// What the user had last, if he may have it again.
+    /// Returns the user's previous address, if it is in this pool and still available.
     fn last_address(&self, position: usize, user: &str) -> Option<Ipv4Addr> {
         let address = *self.last.get(&self.users.key(user))?;
         let config = &self.pools[position].config;
-        // A reload may have changed who counts as the same user.
+        // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&address)?.user, user);
         let free = is_own && self.is_for_anybody(address);
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
-    /// Whether the address is neither one of ours nor fixed.
+    /// Returns whether the address is neither a gateway nor a fixed address.
     fn is_for_anybody(&self, address: Ipv4Addr) -> bool {
         !self.fixed.contains_key(&address) && !self.gateways.contains(&address)
     }
@@ -463,7 +472,7 @@ impl Pools {
         self.reservations.insert((now, address));
     }
 
-    /// Gives an address to a holder, whoever had it before.
+    /// Assigns an address to `holder`, replacing any previous holder.
     fn hold(&mut self, address: Ipv4Addr, holder: Holder) {
         let released = self.released.remove(&address);
         if let Some(pool) = self.pool_of(address) {
@@ -486,7 +495,7 @@ impl Pools {
         }
     }
 
-    /// Takes an address from its holder.
+    /// Removes an address's assignment, and returns the address to the free list with this hold-down.
     fn free(&mut self, address: Ipv4Addr, rest: Rest) {
         let Some(Holder { user, hold }) = self.held.remove(&address) else {
             return;
@@ -524,14 +533,14 @@ impl Pools {
                 .count() as u64
     }
 
-    /// Our own addresses among those that a pool hands out.
+    /// Returns the gateway addresses that lie within a pool.
     fn gateways_in<'a>(&'a self, pool: &'a PoolConfig) -> impl Iterator<Item = &'a Ipv4Addr> {
         pool.prefixes
             .iter()
             .flat_map(|prefix| self.gateways.range(hosts(*prefix)))
     }
 
-    /// Addresses in use that lie in no pool: fixed for their users, or of a prefix that was removed.
+    /// Counts the assigned addresses that are in no pool: fixed addresses, and those of removed prefixes.
     pub fn outside(&self) -> u64 {
         let inside = self
             .pools
@@ -540,7 +549,7 @@ impl Pools {
         self.held.len().saturating_sub(inside.sum()) as u64
     }
 
-    /// Those in use of prefixes that were taken from the pool.
+    /// Counts the assigned addresses in prefixes that were removed from the pool.
     fn leaving(&self, pool: &Pool) -> u64 {
         let current: BTreeSet<&Ipv4Net> = pool.config.prefixes.iter().collect();
         let removed = pool.former.iter().filter(|prefix| !current.contains(prefix));
@@ -575,7 +584,7 @@ impl Pools {
 }
 
 impl Pool {
-    /// What it hands out, and what it did earlier.
+    /// Returns the pool's current and former prefixes.
     fn all_prefixes(&self) -> Vec<Ipv4Net> {
         let mut all = self.former.clone();
         all.extend(&self.config.prefixes);
@@ -586,7 +595,8 @@ impl Pool {
 }
 
 impl Holder {
-    /// `None` while it is an address of a pool that is only reserved: the table decides between that session and a claim.
+    /// Returns the session that conflicts with a claim. Returns `None` for a dynamic address that is only
+    /// reserved; the table then resolves the conflict.
     fn rival(&self) -> Option<Rival<'_>> {
         let (session, is_pending) = match &self.hold {
             Hold::Reserved(reservation) => (reservation.session?, true),
@@ -600,7 +610,7 @@ impl Holder {
     }
 }
 
-/// The entries for addresses that the pool hands out, without a look at those of other pools.
+/// Returns the map entries for a pool's addresses, without scanning the other entries.
 fn within<'a, V>(
     map: &'a BTreeMap<Ipv4Addr, V>,
     pool: &'a PoolConfig,

@@ -19,10 +19,10 @@ use std::ops::RangeInclusive;
 use holdfast_protocol::Group;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-/// Bits by which a slice's prefix is longer than its pool's: 256 slices, as there are groups.
+/// Bits by which a slice's prefix is longer than its pool's. This gives 256 slices, one per tunnel group.
 pub const SLICE_BITS: u8 = 8;
 
-/// The slice of the prefix `pool`, which is given out in prefixes of length `unit`, around `prefix`, one of them.
+/// Returns the slice of `pool` that contains `prefix`. The pool assigns prefixes of length `unit`.
 pub fn slice_of_units(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {
     around_v6(
         prefix.network(),
@@ -30,14 +30,14 @@ pub fn slice_of_units(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {
     )
 }
 
-/// All slices of a prefix of a pool that is given out in prefixes of length `unit`, in order.
+/// Returns all slices of `pool` in order. The pool assigns prefixes of length `unit`.
 pub fn slices_of_units(pool: Ipv6Net, unit: u8) -> impl Iterator<Item = Ipv6Net> {
     let length = pool.prefix_len() + bits(pool.prefix_len(), unit);
     pool.subnets(length)
         .expect("neither shorter than the prefix nor beyond 128")
 }
 
-/// The slice of the prefix `pool` around `address`.
+/// Returns the slice of the prefix `pool` that contains `address`.
 pub fn slice(pool: IpNet, address: IpAddr) -> IpNet {
     let length = pool.prefix_len() + bits(pool.prefix_len(), pool.max_prefix_len());
     match address {
@@ -65,15 +65,16 @@ fn around_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
     Ipv6Net::new(address, length).expect("not beyond 128").trunc()
 }
 
-/// All slices, of whatever prefixes, that belong to the same groups.
+/// A part of a pool: all slices, from any of its prefixes, that belong to the same tunnel groups.
 ///
-/// Slice `i` of a prefix that is cut into `2^b` of them is part `2^b + i`: a binary tree with the whole at 1 and the single groups
-/// at 256 and beyond, in which the parts of a group are those on the way up from it.
+/// If a prefix has `2^b` slices, slice `i` is in part `2^b + i`. The parts thus form a binary tree. The root,
+/// 1, belongs to all groups, and each leaf, from 256 up, belongs to one group. A group's parts are those on
+/// the path from its leaf to the root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Part(u16);
 
 impl Part {
-    /// The part that a prefix's slice around `address` is in. The address lies in the prefix.
+    /// Returns the part that contains `address`, which must lie in `prefix`.
     pub fn of(prefix: Ipv4Net, address: Ipv4Addr) -> Self {
         let bits = bits(prefix.prefix_len(), 32);
         let offset = u64::from(u32::from(address) - u32::from(prefix.network()));
@@ -81,7 +82,7 @@ impl Part {
         Self((1 << bits) + slice as u16)
     }
 
-    /// As [`Self::of`], for a prefix that is given out in prefixes of length `unit`.
+    /// Like [`Self::of`], for an IPv6 pool that assigns prefixes of length `unit`.
     pub fn of_unit(prefix: Ipv6Net, unit: u8, address: Ipv6Addr) -> Self {
         let bits = bits(prefix.prefix_len(), unit);
         let offset = u128::from(address) - u128::from(prefix.network());
@@ -91,29 +92,29 @@ impl Part {
         Self((1 << bits) + slice as u16)
     }
 
-    /// The parts of a group, that which fewest others share first.
+    /// Returns the parts of a group, from the least shared to the most shared.
     pub fn of_group(group: Group) -> impl Iterator<Item = Self> + Clone {
         (0..=SLICE_BITS).map(move |level| Self((256 + u16::from(group.get())) >> level))
     }
 
-    /// The parts beside this one, which as many groups share, from this one to the last.
+    /// Returns the parts on the same tree level, from this one to the last.
     pub fn to_last(self) -> RangeInclusive<Self> {
         self..=Self((2 << self.level()) - 1)
     }
 
-    /// Those from the first on; this one is the last of them.
+    /// Returns the parts on the same tree level, from the first to this one.
     pub fn from_first(self) -> RangeInclusive<Self> {
         Self(1 << self.level())..=self
     }
 
-    /// The groups to which it belongs.
+    /// Returns the range of groups that share this part.
     pub fn groups(self) -> RangeInclusive<Group> {
         let below = u32::from(SLICE_BITS) - self.level();
         let first = (u32::from(self.0) << below) as u8;
         Group::new(first)..=Group::new(first + ((1_u16 << below) - 1) as u8)
     }
 
-    /// The same, one by one.
+    /// Iterates over the groups that share this part.
     pub fn each_group(self) -> impl Iterator<Item = Group> {
         let groups = self.groups();
         (groups.start().get()..=groups.end().get()).map(Group::new)

@@ -28,50 +28,52 @@ mod stock;
 
 pub use seed::of_row;
 
-/// What a prefix is for.
+/// The purpose of an IPv6 prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Use {
-    /// The link itself.
+    /// The /64 of the PPP link.
     Link,
-    /// The networks behind the subscriber.
+    /// The prefix delegated to the subscriber's networks.
     Delegated,
 }
 
-/// The prefixes of a session: for the link, delegated.
+/// A session's link prefix and delegated prefix, in this order.
 pub type Pair = [Option<Ipv6Net>; 2];
 
-/// All prefixes of the node's pools, and who has which.
+/// The node's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
 pub struct Prefixes {
     shelves: Vec<Shelf>,
-    /// Kept for users who always have the same ones.
+    /// The static prefixes of local users.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, Holder>,
     of_session: SplitMap<SessionIds, Pair>,
-    /// Those of `held` that are only reserved, oldest first.
+    /// The prefixes in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, Released>,
-    /// What the session table gives to its last user alone.
+    /// Prefixes in hold-down, which the session table assigns only to their previous user.
     resting: Resting<Ipv6Net>,
-    /// The fixed prefixes that a session had reserved, each time the table refused its row.
+    /// The fixed prefixes that a session had reserved when the table rejected its row, listed once per
+    /// rejection.
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
-    /// What each user released last, by [`SameUser::key`].
+    /// The prefix of each kind that each user released last, by [`SameUser::key`].
     last: HashMap<(Use, Vec<u8>), Ipv6Net>,
     users: SameUser,
-    /// So long after it has rested anybody may have a prefix whoever has applied its release.
+    /// This long after its hold-down, a prefix may be reassigned even if some node has not applied its
+    /// release.
     wait: Duration,
 }
 
-/// The prefixes of one pool for one use.
+/// The link prefixes or the delegated prefixes of one configured pool.
 #[derive(Debug)]
 struct Shelf {
     pool: String,
     purpose: Use,
     prefixes: Vec<Ipv6Net>,
-    /// Length of what is given out.
+    /// Length of the assigned prefixes.
     length: u8,
     stock: Stock,
-    /// Picks that found nothing.
+    /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
 }
 
@@ -80,7 +82,8 @@ struct Holder {
     user: CompactString,
     session: SessionIds,
     purpose: Use,
-    /// Since when, and how it rests should nothing come of it; `None` once it is in use.
+    /// The time of the reservation, and the hold-down to resume if it is cancelled. `None` once the prefix is
+    /// in use.
     reserved: Option<Box<(Duration, Rest)>>,
 }
 
@@ -90,34 +93,34 @@ struct Released {
     user: CompactString,
 }
 
-/// Why there is no prefix.
+/// Why a prefix could not be allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixError {
-    /// Every one is taken or rests.
+    /// Every prefix is in use or in hold-down.
     #[error("the pool \"{pool}\" has no free prefix of length {length}; add a prefix to the pool and reload")]
     Exhausted {
         /// Name of the pool.
         pool: String,
-        /// Of the prefixes that it gives out.
+        /// Length of the prefixes that the pool assigns.
         length: u8,
     },
-    /// The pool that was named has none for this use, or there is no such pool.
+    /// The named pool does not exist or has no prefixes of this kind.
     #[error("the pool \"{0}\" does not exist or has no prefixes of this kind")]
     NoPool(String),
-    /// The fixed prefix, or a part of it, is somebody else's.
+    /// The fixed prefix overlaps a prefix that is in use.
     #[error(
         "the prefix {prefix}, or a part of it, is in use by \"{user}\"; correct one of the two assignments"
     )]
     Taken {
         /// The prefix.
         prefix: Ipv6Net,
-        /// Who has it.
+        /// The user of the overlapping prefix.
         user: String,
     },
-    /// The table has refused the fixed prefix to this session before.
+    /// The table has repeatedly rejected the fixed prefix for this session.
     #[error("the session table rejected the prefix {0}")]
     Refused(Ipv6Net),
-    /// The fixed prefix, or a part of it, was somebody's until a moment ago.
+    /// The fixed prefix overlaps a prefix in hold-down.
     #[error(
         "the prefix {prefix}, or a part of it, was just released by \"{user}\" and is in hold-down for up \
          to 30 s (up to isolation_limit after a promotion)"
@@ -125,25 +128,25 @@ pub enum PrefixError {
     Resting {
         /// The prefix.
         prefix: Ipv6Net,
-        /// Who had it.
+        /// The previous user of the overlapping prefix.
         user: String,
     },
 }
 
 impl Prefixes {
-    /// Nobody has any. Then hand in the session table by [`Self::seed`].
+    /// Creates pools without any assignments. Call [`Self::seed`] next to load the session table's state.
     pub fn new(pools: &[PoolConfig], users: &[UserConfig]) -> Self {
         let mut this = Self::default();
         this.configure(pools, users);
         this
     }
 
-    /// Sets which names mean one user. [`Self::configure`] resets this, and knows no default realm.
+    /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
     pub fn set_same_user(&mut self, users: SameUser) {
         self.users = users;
     }
 
-    /// Goes over to another configuration. Nobody loses a prefix.
+    /// Applies a new configuration. Sessions keep their prefixes.
     pub fn configure(&mut self, pools: &[PoolConfig], users: &[UserConfig]) {
         let fixed = |user: &UserConfig| {
             let prefixes = [user.ipv6.link_prefix, user.ipv6.delegated_prefix];
@@ -180,7 +183,7 @@ impl Prefixes {
         }
     }
 
-    /// What may be picked as things are.
+    /// Builds a pool's free list from the current assignments.
     fn stock(&self, prefixes: &[Ipv6Net], length: u8) -> Stock {
         let mut stock = Stock::new(prefixes, length);
         let fixed = within(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
@@ -195,13 +198,16 @@ impl Prefixes {
         stock
     }
 
-    /// How long after a release every node has applied it or forwards no more; in a cluster.
+    /// Sets the time after which every cluster node has either applied a release or stopped forwarding.
     pub fn set_isolation_wait(&mut self, wait: Duration) {
         self.wait = wait;
     }
 
-    /// A prefix from the pool of this name, or from the first that has such prefixes: the one that the session has already, else another,
-    /// which is reserved until the table says that it is in use or [`Self::abandon`]. `None` if no pool is named and none has any.
+    /// Allocates a prefix from the named pool, or else from the first pool with prefixes of this kind. A
+    /// session that already has one keeps it. A new prefix stays reserved until the table confirms it or
+    /// [`Self::abandon`] is called.
+    ///
+    /// Returns `None` if no pool is named and no pool has such prefixes.
     pub fn reserve(
         &mut self,
         now: Duration,
@@ -238,15 +244,16 @@ impl Prefixes {
         Ok(Some(prefix))
     }
 
-    /// What the session has, unless it is fixed for somebody.
+    /// Returns the prefix that the session already has for this user, unless it is a static prefix.
     fn own(&self, session: SessionIds, user: &str, purpose: Use) -> Option<Ipv6Net> {
         let prefix = self.of_session.get(&session)?[purpose as usize]?;
         let own = self.users.matches(&self.held.get(&prefix)?.user, user);
         (own && !self.fixed.contains_key(&prefix)).then_some(prefix)
     }
 
-    /// Reserves a prefix that is assigned by name. `displaced` is the session that this login replaces anyway; the result is the one that
-    /// it replaces with this prefix taken into account. The table replaces only one session for each login.
+    /// Reserves a fixed prefix, and returns the session that the login displaces. `displaced` is the session
+    /// that the login already displaces because of another address. The table replaces at most one session
+    /// per login.
     pub fn reserve_fixed(
         &mut self,
         now: Duration,
@@ -274,13 +281,13 @@ impl Prefixes {
         Ok(displaced)
     }
 
-    /// The session that uses a prefix.
+    /// Returns the session that uses a prefix.
     pub fn user_of(&self, prefix: Ipv6Net) -> Option<SessionIds> {
         let holder = self.held.get(&prefix)?;
         holder.reserved.is_none().then_some(holder.session)
     }
 
-    /// The table, which has applied `index`, says what a session has from now on instead of what it had.
+    /// Applies a table change at log index `index`: the session's prefixes change from `had` to `has`.
     pub fn settle(
         &mut self,
         now: Duration,
@@ -303,7 +310,7 @@ impl Prefixes {
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
                 let free_at = (now + REST).max(self.resting.not_before);
                 let rest = Rest { free_at, index };
-                // The table knows it by the larger one alone.
+                // The table tracks only the larger of a session's nested prefixes.
                 if !within_another(&prefix) {
                     self.resting.begin(now, prefix, &holder.user, rest);
                 }
@@ -324,7 +331,7 @@ impl Prefixes {
         }
     }
 
-    /// Nothing came of the session: what was reserved for it is free at once.
+    /// Cancels the reservations of a failed session, without starting a hold-down.
     pub fn abandon(&mut self, session: SessionIds) {
         self.refused.remove(&session);
         for (prefix, rest) in self.reserved_for(session) {
@@ -332,7 +339,8 @@ impl Prefixes {
         }
     }
 
-    /// The table, which has applied `index`, refused what the session asked for: nobody gets it before it could have rested.
+    /// Cancels a session's reservations after the table rejected them at log index `index`, and starts a full
+    /// hold-down for them.
     pub fn refused(&mut self, now: Duration, index: u64, session: SessionIds) {
         for (prefix, _) in self.reserved_for(session) {
             if self.shelf_of(prefix).is_none() {
@@ -351,7 +359,7 @@ impl Prefixes {
         pair.into_iter().flatten().filter_map(reserved).collect()
     }
 
-    /// For `holdfast status`.
+    /// Returns the usage of each prefix pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
         let status = |shelf: &Shelf| {
             let resting = |(_, released): &(&Ipv6Net, &Released)| released.rest.free_at > now;
@@ -373,7 +381,7 @@ impl Prefixes {
 
     fn pick_last(&self, at: usize, purpose: Use, user: &str) -> Option<Ipv6Net> {
         let prefix = *self.last.get(&(purpose, self.users.key(user)))?;
-        // A reload may have changed who counts as the same user.
+        // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
         let free = is_own && !self.fixed.contains_key(&prefix);
         (free && self.shelves[at].gives_out(prefix)).then_some(prefix)
@@ -403,7 +411,7 @@ impl Prefixes {
         self.reservations.insert((now, prefix));
     }
 
-    /// Gives a prefix to a holder, whoever had it before.
+    /// Assigns a prefix to `holder`, replacing any previous holder.
     fn hold(&mut self, prefix: Ipv6Net, holder: Holder) {
         let released = self.released.remove(&prefix);
         if let Some(shelf) = self.shelf_of(prefix) {
@@ -428,7 +436,7 @@ impl Prefixes {
         }
     }
 
-    /// Takes a prefix from its holder.
+    /// Removes a prefix's assignment. A dynamic prefix returns to its pool with this hold-down.
     fn free(&mut self, prefix: Ipv6Net, rest: Rest) {
         let Some(holder) = self.held.remove(&prefix) else {
             return;
@@ -446,7 +454,7 @@ impl Prefixes {
         }
     }
 
-    /// The session of this holder has the prefix no longer.
+    /// Removes the prefix from the entry of the holder's session.
     fn forget(&mut self, holder: &Holder, prefix: Ipv6Net) {
         let Some(pair) = self.of_session.get_mut(&holder.session) else {
             return;
@@ -460,7 +468,7 @@ impl Prefixes {
         }
     }
 
-    /// The user does not get this one back first.
+    /// Stops preferring this prefix at the user's next login.
     fn forget_last(&mut self, user: &str, prefix: Ipv6Net) {
         for purpose in [Use::Link, Use::Delegated] {
             let key = (purpose, self.users.key(user));
@@ -488,7 +496,8 @@ impl Prefixes {
     }
 }
 
-/// The entries for the prefixes of `length` within `pools`, without a look at those of other pools.
+/// Returns the map entries for prefixes of `length` within `pools`, without scanning the entries of other
+/// pools.
 fn within<'a, V>(
     map: &'a BTreeMap<Ipv6Net, V>,
     pools: &'a [Ipv6Net],

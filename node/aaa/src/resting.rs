@@ -11,21 +11,22 @@ use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 
 use super::bins::Rest;
 
-/// Expired entries that one release removes. Removing all those of a mass disconnect at once would stall the table's thread.
+/// Maximum expired entries to remove per release. Removing all entries of a mass disconnect at once would
+/// stall the table's thread.
 const EXPIRED_PER_RELEASE: usize = 16;
 
-/// Who had a network last, and how it rests.
+/// The previous user of a released network, and its hold-down.
 #[derive(Clone, Debug)]
 pub(super) struct Last {
     pub(super) user: String,
     pub(super) rest: Rest,
 }
 
-/// It grows only while none of its entries has expired.
+/// The networks in hold-down. The map grows only while none of its entries has expired.
 #[derive(Debug)]
 pub(super) struct Resting<N> {
     last: BTreeMap<N, Last>,
-    /// The first to have rested first.
+    /// The entries ordered by the end of their hold-down.
     order: BTreeSet<(Duration, N)>,
     /// No hold-down ends before this time, because a node that is no longer a member may forward until then.
     pub(super) not_before: Duration,
@@ -42,7 +43,7 @@ impl<N> Default for Resting<N> {
 }
 
 impl<N: Copy + Ord> Resting<N> {
-    /// The table has released it.
+    /// Starts the hold-down of a network that the table has released.
     pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: Rest) {
         for _ in 0..EXPIRED_PER_RELEASE {
             match self.order.first() {
@@ -56,7 +57,8 @@ impl<N: Copy + Ord> Resting<N> {
         self.order.insert((rest.free_at, network));
     }
 
-    /// The table remembers its release at log index `index` at the latest, and keeps it for `user` for another `rests_ms`.
+    /// Restores a hold-down from the table. The network was released at or before log index `index`, and
+    /// stays reserved for `user` for another `rests_ms`.
     pub(super) fn restore(
         &mut self,
         now: Duration,
@@ -65,7 +67,7 @@ impl<N: Copy + Ord> Resting<N> {
         rests_ms: u64,
         index: u64,
     ) -> Rest {
-        // The table's clock runs in steps.
+        // Add a margin, because table time advances in steps.
         let left = Duration::from_millis(if rests_ms > 0 {
             rests_ms + TABLE_TIME_STEP_MS
         } else {
@@ -73,19 +75,21 @@ impl<N: Copy + Ord> Resting<N> {
         });
         let free_at = (now + left).max(self.not_before);
         let rest = Rest { free_at, index };
-        // The name of a user who left long ago is erased. That user must not be refused a fixed address.
+        // The table erases the names of users who left long ago. Skip such entries, so that the user is not
+        // refused a fixed address.
         if rests_ms > 0 || (free_at > now && !user.is_empty()) {
             self.begin(now, network, user, rest);
         }
         rest
     }
 
-    /// The last log entry that all forwarding nodes have applied, given that entry for the members.
+    /// Returns the last log index that all forwarding nodes have applied: `of_members`, or 0 while a former
+    /// member may still forward.
     pub(super) fn horizon(&self, now: Duration, of_members: u64) -> u64 {
         if now < self.not_before { 0 } else { of_members }
     }
 
-    /// The table has given it to somebody.
+    /// Ends the hold-down of a network, because it was reassigned or has expired.
     pub(super) fn end(&mut self, network: N) {
         if let Some(last) = self.last.remove(&network) {
             self.order.remove(&(last.rest.free_at, network));
@@ -103,8 +107,9 @@ impl Last {
         self.rest.free_at > now
     }
 
-    /// Whether another user may have the network at once, where he is given it by name: every member that still forwards knows that it
-    /// is the last one's no more. He takes it over in the last user's name (`lns::inherited`), so that has to be known to the letter.
+    /// Returns whether another user may get the network immediately as a fixed assignment. Every member that
+    /// still forwards must have applied the release. The previous user's exact name must also be known,
+    /// because the network is claimed under that name (`lns::inherited`).
     pub(super) fn may_be_succeeded(&self, horizon: u64) -> bool {
         !self.user.is_empty() && self.rest.index <= horizon
     }

@@ -5,31 +5,31 @@ use std::collections::BTreeMap;
 use super::Policies;
 use crate::metrics::CounterRow;
 
-/// Names that are told apart; more are counted as one.
+/// Maximum names that are counted separately. Further names share one counter.
 const NAMES_MAX: usize = 64;
-/// Names that a warning lists.
+/// Maximum names that a warning lists.
 const NAMES_SHOWN: usize = 5;
-/// Stands for all names beyond [`NAMES_MAX`].
+/// The label for all names beyond [`NAMES_MAX`].
 const OTHERS: &str = "(others)";
 
-/// See the module.
+/// How often RADIUS has named each policy or filter that is not configured.
 #[derive(Debug, Default)]
 pub struct UnknownNames(BTreeMap<String, u64>);
 
 impl UnknownNames {
-    /// A server has used this name.
+    /// Counts one use of an unknown name.
     pub fn note(&mut self, name: &str) {
         let is_told_apart = self.0.contains_key(name) || self.0.len() < NAMES_MAX;
         let name = if is_told_apart { name } else { OTHERS };
         *self.0.entry(name.to_owned()).or_default() += 1;
     }
 
-    /// Forgets the names that are known now.
+    /// Removes the names that are now configured.
     pub fn forget_known(&mut self, policies: &Policies) {
         self.0.retain(|name, _| !policies.knows(name));
     }
 
-    /// One row a name.
+    /// Returns one metric row per name.
     pub fn counters(&self) -> Vec<CounterRow> {
         let row = |(name, times): (&String, &u64)| {
             let help = "Logins and CoA-Requests in which RADIUS named a policy or filter that is not in \
@@ -44,7 +44,7 @@ impl UnknownNames {
         self.0.iter().map(row).collect()
     }
 
-    /// For the operator, the most frequent names first.
+    /// Returns a warning for the operator that lists the most frequent names.
     pub fn warning(&self) -> Option<String> {
         let mut names: Vec<_> = self.0.iter().collect();
         names.sort_by_key(|(_, times)| std::cmp::Reverse(**times));

@@ -5,15 +5,15 @@ use time::{Date, Duration, Month, OffsetDateTime, Time, UtcOffset};
 /// A time zone: its offset from UTC at each moment.
 pub type Zone = fn(OffsetDateTime) -> UtcOffset;
 
-/// The zone without an offset.
+/// The UTC time zone.
 pub const UTC: Zone = |_| UtcOffset::UTC;
 
-/// The wall clock, as code without I/O receives it.
+/// The current wall-clock time and time zone, for code that may not read a clock.
 #[derive(Clone, Copy, Debug)]
 pub struct WallTime {
     /// Seconds since 1970.
     pub unix_s: u64,
-    /// The zone of a time that has no offset.
+    /// The time zone for timestamps without an explicit offset.
     pub zone: Zone,
 }
 
@@ -23,7 +23,7 @@ impl Default for WallTime {
     }
 }
 
-/// The host's time zone.
+/// Returns the UTC offset of the host's time zone at `time`.
 pub fn local_offset(time: OffsetDateTime) -> UtcOffset {
     UtcOffset::local_offset_at(time).unwrap_or(UtcOffset::UTC)
 }
@@ -37,14 +37,14 @@ pub fn parse_unix_s(text: &str, zone: Zone) -> Option<i64> {
         .with_time(parse_clock(time.trim())?)
         .assume_utc();
     let offset = match offset {
-        // The first offset is wrong near a change of the clocks.
+        // Look up the offset twice, because the first result can be wrong near a daylight saving change.
         "" => zone(wall.saturating_sub(Duration::seconds(zone(wall).whole_seconds().into()))),
         offset => parse_offset(offset)?,
     };
     Some(wall.unix_timestamp() - i64::from(offset.whole_seconds()))
 }
 
-/// `YYYY-MM-DD`.
+/// Parses `YYYY-MM-DD`.
 pub fn parse_date(text: &str) -> Option<Date> {
     let [year, month, day] = Vec::from_iter(text.split('-'))[..] else {
         return None;
@@ -58,7 +58,7 @@ pub fn parse_date(text: &str) -> Option<Date> {
     .ok()
 }
 
-/// `HH:MM[:SS]`. Fractions of a second are cut off.
+/// Parses `HH:MM[:SS]`, ignoring fractions of a second.
 pub fn parse_clock(text: &str) -> Option<Time> {
     let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
     let numbers: Option<Vec<u8>> = text.split(':').map(|number| number.parse().ok()).collect();
@@ -69,7 +69,7 @@ pub fn parse_clock(text: &str) -> Option<Time> {
     }
 }
 
-/// `Z`, `+01`, `+0100` or `+01:00`.
+/// Parses a UTC offset: `Z`, `+01`, `+0100` or `+01:00`.
 pub fn parse_offset(text: &str) -> Option<UtcOffset> {
     let text = text.strip_prefix('Z').unwrap_or(text).replace(':', "");
     let (hours, minutes) = match text.len() {

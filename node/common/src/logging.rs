@@ -1,7 +1,9 @@
-//! Logs: text or JSON on standard error, a level that can change while running, and restraint towards hostile input.
+//! Logging to standard error as text or JSON, with a reloadable level, rate limiting and escaping of
+//! untrusted input.
 //!
-//! What a peer sends may be logged only through [`throttled!`], which bounds lines a second at each place, and only
-//! through [`Escaped`], so that it can neither forge lines nor drive the reader's terminal.
+//! Log anything that a peer can trigger with [`throttled!`], which limits the lines per second of each call
+//! site. Wrap a peer's text in [`Escaped`], so that it cannot forge log lines or control the reader's
+//! terminal.
 
 pub mod stderr;
 mod targets;
@@ -25,26 +27,27 @@ use crate::names;
 
 pub use crate::throttled;
 
-/// Lines a second that one [`throttled!`] lets through.
+/// Lines per second that one [`throttled!`] call site may log.
 const LINES_PER_SECOND: usize = 5;
-/// Lines a second beyond these, of LACs that had none in it: one that flaps does not drown what is said of the others.
+/// Additional lines per second for LACs that had no line in that second, so that one flapping LAC does not
+/// hide the others.
 const OTHERS_PER_SECOND: usize = 5;
 /// Bytes of a peer's text that [`Escaped`] shows: enough for the longest user name of PAP and RADIUS.
 const SHOWN_BYTES: usize = 255;
 
-/// Lines held back by all throttles since the process started.
+/// Number of lines suppressed by all rate limiters since the process started.
 static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
 
-/// Shape of a log line.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Changes the level of a running subscriber.
+/// A handle for changing the log level at run time.
 #[derive(Clone, Debug)]
 pub struct LogControl(reload::Handle<Targets, Registry>);
 
@@ -58,7 +61,8 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> 
 }
 
 impl LogControl {
-    /// `level` as in `[log] level`, where it has been checked. Fails only if logging itself is gone.
+    /// Sets the log level. `level` must be a validated `[log] level` value. Fails only if the `tracing`
+    /// subscriber no longer exists.
     pub fn set_level(&self, level: &str) -> Result<(), reload::Error> {
         self.0.reload(targets::filter(level))
     }
@@ -78,25 +82,25 @@ where
     (subscriber.into(), LogControl(handle))
 }
 
-/// Bounds the lines of one place. Use [`throttled!`], which makes one for each.
+/// The rate limiter of one log statement. Use [`throttled!`], which creates one per call site.
 #[derive(Debug)]
 pub struct Throttle {
-    /// Lines a second.
+    /// Maximum number of lines per second.
     lines: usize,
     window: Mutex<Window>,
 }
 
 #[derive(Debug)]
 struct Window {
-    /// Start of the running second, since an arbitrary origin.
+    /// The start of the current one-second window, since an arbitrary origin.
     start: Duration,
-    /// The LAC that each of its lines is about.
+    /// The LAC of each line logged in this window.
     lines: Vec<Option<IpAddr>>,
     suppressed: u64,
 }
 
 impl Throttle {
-    /// Lets the first lines through.
+    /// Creates a limiter with the default rate.
     #[expect(
         clippy::new_without_default,
         reason = "made in statics, where Default cannot be called"
@@ -105,7 +109,7 @@ impl Throttle {
         Self::allowing(LINES_PER_SECOND)
     }
 
-    /// For lines that are not noise: so many a second.
+    /// Creates a limiter that allows `lines` per second, for important messages.
     pub const fn allowing(lines: usize) -> Self {
         Self {
             lines,
@@ -117,14 +121,15 @@ impl Throttle {
         }
     }
 
-    /// Whether a line about something that this LAC has caused may be written now, and if so how many were held back since the last one.
+    /// Checks whether a line caused by `lac` may be logged now. If so, returns the number of lines suppressed
+    /// since the previous one.
     pub fn admit(&self, lac: impl FnOnce() -> Option<IpAddr>) -> Option<u64> {
         static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
         self.admit_at(ORIGIN.elapsed(), lac)
     }
 
     fn admit_at(&self, now: Duration, lac: impl FnOnce() -> Option<IpAddr>) -> Option<u64> {
-        // The figures stay right even if a thread has panicked while it held them.
+        // The counts remain valid even if a thread panicked while it held the lock.
         let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
         if now.saturating_sub(window.start) >= Duration::from_secs(1) {
             window.start = now;
@@ -144,9 +149,11 @@ impl Throttle {
     }
 }
 
-/// Like `tracing::warn!` and its kin, for what a peer can cause at will: a few lines a second for each place where
-/// it is written, with the number held back since as the field `suppressed`. What one LAC causes is begun with `of lac =>`, an
-/// `Option<IpAddr>`: then it does not take the place of what is said of others.
+/// A rate-limited form of `tracing::warn!` and similar macros, for events that a peer can trigger at will.
+///
+/// Each call site logs a few lines per second, and reports the number of skipped lines in the field
+/// `suppressed`. If a LAC caused the event, start with `of lac =>`, where `lac` is an `Option<IpAddr>`. A
+/// flood from that LAC then does not hide the lines about other LACs.
 ///
 /// ```
 /// let peer = "192.0.2.1:1701";
@@ -170,7 +177,7 @@ macro_rules! throttled {
     };
 }
 
-/// What logging counts about itself.
+/// Returns the counters of suppressed and dropped log lines.
 pub fn counters() -> Vec<CounterRow> {
     let help = "Log lines suppressed by the log rate limit.";
     let dropped = "Log lines dropped because the reader of the log did not keep up.";

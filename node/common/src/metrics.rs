@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 pub use self::counters::Counter;
 pub use self::limits::Limit;
 
-/// The counters and limits of one process. Its own value rather than a global, so that tests do not share one.
+/// The counters and limits of one process. It is not a global, so that each test can have its own.
 pub struct Metrics {
     counters: [AtomicU64; Counter::ALL.len()],
     limits: [LimitCell; Limit::ALL.len()],
@@ -62,7 +62,7 @@ pub struct LimitRow {
     pub help: String,
 }
 
-/// Stands for "no figure" in a [`LimitCell`].
+/// Marks a value in a [`LimitCell`] as not set.
 const NONE: u64 = u64::MAX;
 
 impl Default for Metrics {
@@ -80,49 +80,49 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Counts one.
+    /// Increments a counter.
     pub fn count(&self, counter: Counter) {
         self.add(counter, 1);
     }
 
-    /// Counts several.
+    /// Adds `by` to a counter.
     pub fn add(&self, counter: Counter, by: u64) {
         self.counters[counter as usize].fetch_add(by, Ordering::Relaxed);
     }
 
-    /// Since the process started.
+    /// Returns the count since the process started.
     pub fn get(&self, counter: Counter) -> u64 {
         self.counters[counter as usize].load(Ordering::Relaxed)
     }
 
-    /// The bound as configured.
+    /// Records the configured value of a limit.
     pub fn set_limit(&self, limit: Limit, value: u64) {
         self.limits[limit as usize].value.store(value, Ordering::Relaxed);
     }
 
-    /// Where we are now.
+    /// Records the current usage of a limit.
     pub fn set_current(&self, limit: Limit, current: u64) {
         self.limits[limit as usize]
             .current
             .store(current, Ordering::Relaxed);
     }
 
-    /// Counts that something was refused or dropped at the bound.
+    /// Records that the limit caused something to be refused or dropped.
     pub fn hit(&self, limit: Limit) {
         self.limits[limit as usize].hits.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// For a limit whose hits are counted elsewhere.
+    /// Sets the hit count of a limit whose hits are counted elsewhere.
     pub fn set_hits(&self, limit: Limit, hits: u64) {
         self.limits[limit as usize].hits.store(hits, Ordering::Relaxed);
     }
 
-    /// How often it was hit.
+    /// Returns how often the limit was hit.
     pub fn hits(&self, limit: Limit) -> u64 {
         self.limits[limit as usize].hits.load(Ordering::Relaxed)
     }
 
-    /// All counters, zeros included, in the order of the table.
+    /// Returns all counters, including those at zero, in the order of their definition.
     pub fn counters(&self) -> Vec<CounterRow> {
         let row = |counter: &Counter| CounterRow {
             name: counter.name().to_owned(),
@@ -133,7 +133,7 @@ impl Metrics {
         Counter::ALL.iter().map(row).collect()
     }
 
-    /// All limits, in the order of the table.
+    /// Returns all limits, in the order of their definition.
     pub fn limits(&self) -> Vec<LimitRow> {
         let figure = |cell: &AtomicU64| Some(cell.load(Ordering::Relaxed)).filter(|value| *value != NONE);
         let row = |limit: &Limit| {
@@ -152,7 +152,7 @@ impl Metrics {
 }
 
 impl CounterRow {
-    /// A row from elsewhere, such as a packet thread.
+    /// Creates a row for a counter that is kept outside [`Metrics`], for example by a packet thread.
     pub fn new(name: &str, labels: &[(&str, String)], value: u64, help: &str) -> Self {
         let labels = labels
             .iter()

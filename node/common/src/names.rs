@@ -1,17 +1,18 @@
-//! Names that a peer chose (user names, calling numbers, host names), as text.
+//! Escapes and compares names that a peer chose: user names, calling numbers and host names.
 //!
-//! A name is any sequence of bytes. JSON and the command line need Unicode, and a terminal must not get control
-//! characters, so there is one notation for a byte that cannot stand for itself: `\x{fc}`. [`text`] and [`shown`] write
-//! it and [`bytes`] reads it, so whatever a command prints finds the same name again. The usual `\xfc` would not do:
-//! `CORP\xabier` is an ordinary name and must stay as it is.
+//! A name can contain any bytes, but JSON and the command line need Unicode, and a terminal must not get
+//! control characters. Unsafe bytes are therefore escaped as `\x{fc}`. [`text`] and [`shown`] write this
+//! notation and [`bytes`] parses it, so any printed name can be used in a search. The usual `\xfc` is not
+//! used, because ordinary names such as `CORP\xabier` must stay unchanged.
 
 use std::fmt::Write;
 
 /// Length of `\x{fc}`, in bytes.
 const ESCAPE_BYTES: usize = 6;
 
-/// The name as JSON and the operator's socket carry it: unchanged, except for bytes that are not UTF-8, NUL (which no command line can
-/// carry), and a backslash that would be read as the start of an escape. Not safe for a terminal: see [`printable`].
+/// Converts a name to text for JSON and the control socket. Only invalid UTF-8, NUL (which a command line
+/// cannot carry) and a backslash that would start an escape are escaped. The result is not safe for a
+/// terminal: see [`printable`].
 pub fn text(name: &[u8]) -> String {
     let mut text = String::with_capacity(name.len());
     for chunk in name.utf8_chunks() {
@@ -27,7 +28,7 @@ pub fn text(name: &[u8]) -> String {
     text
 }
 
-/// The name that [`text`] or [`shown`] wrote, or that an operator typed.
+/// Converts the output of [`text`] or [`shown`], or an operator's input, back to the bytes of the name.
 pub fn bytes(text: &str) -> Vec<u8> {
     let mut name = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -39,7 +40,7 @@ pub fn bytes(text: &str) -> Vec<u8> {
     name
 }
 
-/// The name for a terminal or a log line.
+/// Escapes a name for a terminal or a log line.
 pub fn shown(name: &[u8]) -> String {
     printable(&text(name))
 }
@@ -91,7 +92,7 @@ fn escape(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The byte that an escape at the start of `text` stands for.
+/// Decodes the escape at the start of `text`, if there is one.
 fn escaped_byte(text: &[u8]) -> Option<u8> {
     let [b'\\', b'x', b'{', high, low, b'}', ..] = text else {
         return None;
@@ -117,7 +118,7 @@ pub fn with_realm(name: &[u8], realm: Option<&str>) -> Option<Vec<u8>> {
     Some([name, b"@", realm.as_bytes()].concat())
 }
 
-/// The name, and the one that differs from it only by the default realm.
+/// Returns the name and, if applicable, the same name with the default realm added or removed.
 pub fn spellings(name: &[u8], default_realm: Option<&str>) -> Vec<Vec<u8>> {
     let short = without_realm(name, default_realm);
     let other = with_realm(name, default_realm).or_else(|| (short != name).then(|| short.to_vec()));
@@ -173,7 +174,7 @@ mod tests {
         }
     }
 
-    /// Random bytes alone would hardly ever look like an escape.
+    /// Generates pieces of a name, including parts of escapes, which random bytes would hardly ever form.
     fn part() -> impl Strategy<Value = Vec<u8>> {
         let pieces = vec![
             "\\", "\\x{", "x{", "fc", "5C}", "}", "\\x{41}", "ü", "\u{9b}", "\u{202e}",

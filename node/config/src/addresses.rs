@@ -7,7 +7,7 @@ use super::{Config, UserConfig};
 use crate::lns::profile::Route;
 use crate::networks::{Own, ROUTES_MAX, nobodys};
 
-/// Of a route that says none (RFC 2865 §5.22).
+/// The metric of a route that does not specify one (RFC 2865 §5.22).
 const METRIC: u32 = 1;
 
 /// `"192.0.2.0/28"`, or with a metric `"192.0.2.0/28 5"`.
@@ -36,7 +36,7 @@ impl Scalar for Route {
     }
 }
 
-/// Notes pools in which an address of ours would be handed out, or one that nobody can have.
+/// Reports pools that contain an address of the node itself or a reserved address.
 pub fn check_pools(config: &Config, reader: &Reader) {
     // Gateways lie within the pools; they are left out when addresses are picked.
     let own = Own::but_gateways(config);
@@ -73,7 +73,8 @@ pub fn check_blocks(config: &Config, reader: &Reader) {
     }
 }
 
-/// Notes what of a user's address and routes is ours or nobody's.
+/// Reports a user's address or routes that overlap the node's own or reserved addresses, and duplicate or
+/// excess routes.
 pub fn check_user(own: &Own, index: usize, user: &UserConfig, reader: &Reader) {
     if let Some(address) = user.address
         && let Some(why) = own.forbids(&IpNet::from(std::net::IpAddr::V4(address)))

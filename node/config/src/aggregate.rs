@@ -1,4 +1,5 @@
-//! `[[aggregate]]`: a limit on the sum of many sessions, and which sessions those are.
+//! `[[aggregate]]`: a rate limit on the total traffic of many sessions, and the rules that select those
+//! sessions.
 
 use std::collections::HashSet;
 
@@ -31,14 +32,14 @@ section! {
     }
 }
 
-/// What decides the aggregates of a session.
+/// The properties of a session that determine its aggregates.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AggregateTerms<'a> {
     /// The name of the `[[lac]]`.
     pub lac: &'a str,
-    /// As the subscriber has given it.
+    /// The user name as the subscriber sent it.
     pub user: &'a [u8],
-    /// The name of the policy, or those of the two directions with a `/` between them.
+    /// The name of the policy, or `UP/DOWN` if each direction has its own policy.
     pub policy: &'a str,
     /// The Class attributes.
     pub classes: &'a [Vec<u8>],
@@ -87,7 +88,8 @@ impl AggregateConfig {
 }
 
 impl Config {
-    /// With `strip_realm`, RADIUS accepts any made-up realm as the default one, which must not lift that realm's limit.
+    /// Returns the realm by which a user is matched. With `strip_realm`, RADIUS accepts any made-up realm, so
+    /// an unlisted realm is treated as the default realm. Otherwise a user could escape that realm's limit.
     fn aggregate_realm<'a>(&'a self, user: &'a [u8]) -> Option<&'a [u8]> {
         let own = self.login.realm_of(user)?;
         let mut listed = self.aggregates.iter().flat_map(|aggregate| &aggregate.realms);
@@ -97,7 +99,8 @@ impl Config {
         }
     }
 
-    /// The first aggregate of each kind that selects the session, and the session's weight. `number_of` numbers the aggregates.
+    /// Returns the first aggregate of each kind that selects the session, and the session's weight.
+    /// `number_of` maps an aggregate's name to its number.
     pub fn membership(&self, session: &AggregateTerms<'_>, number_of: impl Fn(&str) -> u8) -> Membership {
         let mut membership = Membership::default();
         let realm = self.aggregate_realm(session.user);
@@ -141,7 +144,7 @@ pub(super) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) 
     }
 }
 
-/// Refuses unknown names, and an aggregate that an earlier one would hide.
+/// Reports unknown LAC or policy names, and aggregates that are shadowed by an earlier one.
 pub(super) fn check(config: &Config, reader: &Reader) {
     let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
@@ -172,7 +175,7 @@ pub(super) fn check(config: &Config, reader: &Reader) {
     }
 }
 
-/// Whether `one` takes sessions that `other` names explicitly. Other overlaps depend on what RADIUS sends.
+/// Whether `one` selects sessions that `other` names explicitly. Other overlaps depend on what RADIUS sends.
 fn overlap(one: &AggregateConfig, other: &AggregateConfig) -> bool {
     fn share<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
         one.is_empty() || one.iter().any(|one| other.iter().any(|other| same(one, other)))

@@ -52,7 +52,8 @@ section! {
 }
 
 impl AnycastConfig {
-    /// BIRD's control socket. `None` where there is no router to speak to, and so no BIRD.
+    /// Returns the path of BIRD's control socket. Returns `None` if neither a socket nor a router is
+    /// configured, so that there is no BIRD.
     pub fn speaker(&self) -> Option<&Path> {
         let standard = || (!self.neighbours.is_empty()).then_some(Path::new(BIRD_SOCKET));
         self.bird_socket.as_deref().or_else(standard)

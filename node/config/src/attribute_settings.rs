@@ -4,7 +4,7 @@ use super::keys::{choices, default_from_keys, list, no_key, number, section, val
 use super::read::{Raw, Scalar, Section};
 use crate::attributes::{AttributeName, Direction};
 
-/// Entries of either list. Every attribute of a reply is compared with all of them.
+/// The maximum length of each list, because every attribute of a reply is compared with every entry.
 const ENTRIES_MAX: usize = 256;
 
 section! {

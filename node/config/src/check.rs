@@ -18,12 +18,12 @@ use crate::networks::{NetIndex, Own};
 
 mod shadowed;
 
-/// Longest path of a Unix socket, octets: `sun_path` without its final zero.
+/// The maximum length of a Unix socket path in bytes: `sun_path` without its terminating NUL.
 const SOCKET_PATH: usize = 107;
 /// Shortest prefix of a pool: 4 million addresses, the whole of RFC 6598.
 const SHORTEST_PREFIX: u8 = 10;
 
-/// Notes every mistake with the reader.
+/// Runs all checks, and records each error in `reader`.
 pub fn check(config: &Config, reader: &Reader) {
     listen(config, reader);
     if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH {
@@ -94,19 +94,20 @@ pub fn check(config: &Config, reader: &Reader) {
     users(config, reader);
 }
 
-/// What is wrong with one of the files.
+/// An error in one of the cluster's certificate or key files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// `ca`, `certificate` or `key`, a key of `[cluster]`.
+    /// The `[cluster]` key that names the file: `ca`, `certificate` or `key`.
     pub key: &'static str,
-    /// What is wrong, and what to do about it. Never anything of the key.
+    /// The problem and its remedy. It never contains private key material.
     pub text: String,
 }
 
-/// Judges the files that `[cluster]` names, for the node with this id. It is handed in: certificates are known above this room.
+/// Validates the certificate and key files of `[cluster]` for a node. The caller supplies it, because the
+/// certificate code is in a higher-level crate.
 pub type JudgeFiles = fn(&ClusterConfig, NodeId) -> Vec<Finding>;
 
-/// Notes what is wrong with the files that the configuration names.
+/// Reports errors in the certificate and key files that the configuration names.
 pub fn files(config: &Config, reader: &Reader, judge: JudgeFiles) {
     let servers = [
         ("http", config.http.as_ref().and_then(|http| http.tls.as_ref())),
@@ -123,7 +124,7 @@ pub fn files(config: &Config, reader: &Reader, judge: JudgeFiles) {
     let Some(cluster) = &config.cluster else { return };
     let named = [&cluster.ca, &cluster.certificate, &cluster.key];
     if cluster.id.is_empty() || named.iter().any(|path| path.as_os_str().is_empty()) {
-        // Said already.
+        // The missing key has already been reported.
         return;
     }
     for finding in judge(cluster, config.node.id) {
@@ -142,7 +143,7 @@ fn listen(config: &Config, reader: &Reader) {
     once_each("node.listen", listen, reader);
 }
 
-/// Notes addresses to listen at that a key has more than once.
+/// Reports duplicate addresses in the list `key`.
 pub(super) fn once_each(key: &str, listen: &[SocketAddr], reader: &Reader) {
     let mut seen = HashSet::new();
     for (index, address) in listen.iter().enumerate() {
@@ -208,7 +209,8 @@ fn anycast(config: &Config, reader: &Reader) {
     }
 }
 
-/// `list[i].name` must differ from those before it; empty ones have been complained of already.
+/// Reports duplicate names in the sections `[[list]]`. Empty names are skipped, because they have already
+/// been reported.
 pub(super) fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
     let mut seen = BTreeMap::new();
     for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
@@ -321,14 +323,15 @@ fn users(config: &Config, reader: &Reader) {
     }
 }
 
-/// `prefixes` has the names of their pools; `wanted` is the user's pool.
+/// Checks a user's fixed address. `prefixes` maps each prefix to its pool's name, and `wanted` is the user's
+/// pool.
 fn fixed_address(
     prefixes: &NetIndex<&String>,
     wanted: Option<&String>,
     address: Ipv4Addr,
 ) -> Result<(), String> {
     let Some((IpNet::V4(prefix), pool)) = prefixes.containing(IpAddr::V4(address)).next() else {
-        // Routed by itself while its session is open.
+        // An address outside the pools gets its own host route while its session is open.
         return Ok(());
     };
     if wanted.is_some_and(|wanted| wanted != *pool) {
@@ -344,25 +347,26 @@ fn fixed_address(
     Ok(())
 }
 
-/// Whether a host may have the address: not the network's own, not broadcast; a /31 and a /32 have neither.
+/// Whether `address` is in `prefix` and is neither its network nor its broadcast address. A /31 or /32 has no
+/// such addresses.
 pub fn is_host(prefix: Ipv4Net, address: Ipv4Addr) -> bool {
     let ends = prefix.prefix_len() < 31 && (address == prefix.network() || address == prefix.broadcast());
     prefix.contains(&address) && !ends
 }
 
-/// Whether an address ends in .0 or .255. Old routers, firewalls and servers take it for that of a network or for a broadcast, so
-/// subscribers get such a one last.
+/// Whether an address ends in .0 or .255. Old routers, firewalls and servers treat it as a network or
+/// broadcast address, so it is assigned last.
 pub fn odd_end(address: Ipv4Addr) -> bool {
     matches!(address.octets()[3], 0 | 255)
 }
 
 impl PoolConfig {
-    /// Whether the address is one that nobody gets.
+    /// Whether `skip_0_and_255` excludes this address from the pool.
     pub fn skips(&self, address: Ipv4Addr) -> bool {
         self.skip_0_and_255 && odd_end(address)
     }
 
-    /// How many addresses there are for subscribers, the gateway among them if it lies in a prefix.
+    /// Returns the number of usable host addresses, including the gateway if it is inside a prefix.
     pub fn hosts(&self) -> u64 {
         self.prefixes.iter().map(|prefix| self.hosts_of(*prefix)).sum()
     }
@@ -372,7 +376,8 @@ impl PoolConfig {
         let ends = [prefix.network(), prefix.broadcast()];
         let mut hosts = if prefix.prefix_len() < 31 { all - 2 } else { all };
         if self.skip_0_and_255 {
-            // Each /24 has two. Both ends of a shorter prefix are no hosts anyway.
+            // Each /24 has two such addresses. The network and broadcast addresses have already been
+            // subtracted.
             hosts -= match prefix.prefix_len() {
                 ..24 => 2 * (all / 256) - 2,
                 24..31 => 0,

@@ -13,12 +13,12 @@ use super::read::{Raw, Reader, Scalar};
 use super::values::{Name, WithPort};
 use super::{Config, MemberAddress, duration};
 
-/// The port of peers' connections, by custom only.
+/// The conventional port for traffic between members. Any other port works too.
 pub const PORT: u16 = 1710;
-/// More members would make each commit wait for more disks and win nothing.
+/// The maximum cluster size. More members would only make each commit wait for more disks.
 const MEMBERS_MAX: usize = 9;
 
-/// Stands for an address that could not be read.
+/// The placeholder for a missing or invalid address.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 section! {
@@ -75,10 +75,11 @@ section! {
     }
 }
 
-/// Stands for the node's id in the names of its certificate and key, so that one file serves all members.
+/// Replaced with the node's ID in the paths of its certificate and key, so that all members can use the same
+/// configuration file.
 const ID: &str = "{id}";
 
-/// Puts the id in.
+/// Replaces `{id}` in the paths of the node's certificate and key.
 pub fn name_own_files(config: &mut Config) {
     let id = config.node.id.to_string();
     if let Some(cluster) = &mut config.cluster {
@@ -164,7 +165,7 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
     if listen == NOWHERE || is_mistaken(&own.address) {
         return;
     }
-    // What a name leads to is not known here.
+    // DNS names are not resolved here, so only a literal address is compared.
     let is_other = |ip| !listen.ip().is_unspecified() && listen.ip() != ip;
     let elsewhere = own.address.ip().is_some_and(is_other);
     if elsewhere || listen.port() != own.address.port() {
@@ -183,7 +184,7 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
 }
 
 impl Config {
-    /// NAS-IP-Address: as configured, or else in a cluster the first address by which LACs dial all nodes.
+    /// Returns the NAS-IP-Address. In a cluster, the default is the first IPv4 anycast address.
     pub fn nas_ipv4(&self) -> Option<Ipv4Addr> {
         if self.aaa.nas_ip_address.is_some() {
             return self.aaa.nas_ip_address;
@@ -196,7 +197,7 @@ impl Config {
     }
 }
 
-/// Any text that can stand in a URI as it is.
+/// A cluster ID, which can appear in a URI without escaping.
 struct ClusterId(String);
 
 impl Scalar for ClusterId {
@@ -213,7 +214,7 @@ impl Scalar for ClusterId {
     }
 }
 
-/// Whether a text may be a cluster id: 1 to 64 characters that mean themselves in a URI.
+/// Whether `text` is a valid cluster ID: 1 to 64 characters that need no escaping in a URI.
 pub fn is_cluster_id(text: &str) -> bool {
     (1..=64).contains(&text.len())
         && text
@@ -221,7 +222,7 @@ pub fn is_cluster_id(text: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'))
 }
 
-/// Stands for one that could not be read.
+/// Whether `address` is the placeholder for a missing or invalid address.
 fn is_mistaken(address: &MemberAddress) -> bool {
     *address == MemberAddress::At(NOWHERE)
 }

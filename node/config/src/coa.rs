@@ -14,7 +14,7 @@ use super::model::Config;
 use super::read::{Reader, Section};
 use super::values::WithPort;
 
-/// RFC 5176 §2.3.
+/// The standard port for CoA and Disconnect requests (RFC 5176 §2.3).
 const PORT: u16 = 3799;
 
 section! {
@@ -74,7 +74,7 @@ pub(super) fn client_rules(client: &mut Client, _: &Section<'_>) {
     client.label = client.net.to_string();
 }
 
-/// Notes what single values cannot show.
+/// Reports duplicate or conflicting addresses, and a listener without any client.
 pub fn check(config: &Config, reader: &Reader) {
     let CoaConfig { listen, policy } = &config.coa;
     once_each("coa.listen", listen, reader);

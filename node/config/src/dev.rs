@@ -9,34 +9,36 @@ use std::path::{Path, PathBuf};
 use super::{Config, LoadError, Location, Mistake, Secret};
 
 const TEXT: &str = include_str!("dev.toml");
-/// Would make demo/demo a door to the world.
+/// This variable is rejected, because it could expose the demo/demo login to the network.
 const LISTEN: &str = "HOLDFAST_NODE__LISTEN";
-/// Name and, on loopback, password of the one user.
+/// The name of the only user. It is also the password if the node listens on loopback.
 pub const DEMO: &str = "demo";
-/// Where data lie below the home folder.
+/// The default data directory, relative to the home directory.
 const FOLDER: &str = ".local/share/holdfast-dev";
 
-/// What the command line may change.
+/// The command-line options of `holdfast run --dev`.
 #[derive(Clone, Debug, Default)]
 pub struct DevOptions {
-    /// Listen here instead of on 127.0.0.1:1701; strangers may then reach us, so `password` must be set too.
+    /// Replaces the listen address 127.0.0.1:1701. It comes with a new password, because other hosts may then
+    /// connect.
     pub listen: Option<(SocketAddr, Secret)>,
-    /// Keep data here instead of below the home folder.
+    /// Replaces the default data directory.
     pub data_dir: Option<PathBuf>,
-    /// The operator's socket, instead of `holdfast.sock` in the data folder.
+    /// Replaces the default control socket, `holdfast.sock` in the data directory.
     pub socket: Option<PathBuf>,
 }
 
-/// The configuration and how to use it.
+/// The development configuration, with instructions for connecting.
 #[derive(Clone, Debug)]
 pub struct Dev {
-    /// To be run.
+    /// The configuration to run.
     pub config: Config,
-    /// To be printed.
+    /// The instructions to print.
     pub dial_in: DialIn,
 }
 
-/// How to dial in, for people. Its `Display` shows the password: it is meant for the terminal, not for a log.
+/// Instructions for connecting a client. `Display` shows the password, so print it to the terminal and never
+/// to a log.
 #[derive(Clone, Debug)]
 pub struct DialIn {
     listen: SocketAddr,
@@ -45,19 +47,20 @@ pub struct DialIn {
     socket: PathBuf,
 }
 
-/// Where data lie unless `--data` says otherwise.
+/// Returns the data directory that is used without `--data`.
 pub fn data_dir(home: &Path) -> PathBuf {
     home.join(FOLDER)
 }
 
-/// The socket's path for a data folder.
+/// Returns the path of the control socket in a data directory.
 pub fn socket(data_dir: &Path) -> PathBuf {
     data_dir.join("holdfast.sock")
 }
 
 impl Config {
-    /// `home` is the user's home folder. The environment overrides as it does for a file, but for the listen address:
-    /// away from loopback it takes another password, which only `options` brings.
+    /// Builds the development configuration. `home` is the user's home directory. The environment can
+    /// override any key except the listen address, because a non-loopback address needs the password from
+    /// `options`.
     pub fn dev(
         home: &Path,
         options: DevOptions,

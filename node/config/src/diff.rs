@@ -1,7 +1,7 @@
 //! Compares two configurations for a reload: which changes apply now, and which need a restart.
 //!
-//! The declaration of each key says whether it needs a restart. This module only words and orders the report. The
-//! report never contains a secret: a changed password appears as "user ada: password changed".
+//! The declaration of each key specifies whether it needs a restart. This module only formats and sorts the
+//! report. The report never contains a secret: a changed password appears as "user ada: password changed".
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,12 @@ use super::{Config, HttpConfig, MemberConfig};
 /// The outcome of comparing the running configuration with a new one.
 #[derive(Clone, Debug)]
 pub struct Reload {
-    /// What to run with now: the new one, with the old values of everything that needs a restart.
+    /// The configuration to use from now on: the new one, with the old values of the keys that need a
+    /// restart.
     pub config: Config,
-    /// What takes effect, one sentence each.
+    /// The changes that take effect now, one sentence each.
     pub applied: Vec<String>,
-    /// What waits for the next start, one sentence each.
+    /// The changes that take effect at the next start, one sentence each.
     pub needs_restart: Vec<String>,
 }
 
@@ -27,7 +28,8 @@ impl Reload {
         let (mut report, mut config) = (Report::default(), file.clone());
         report.each_key("node", &running.node, &mut config.node);
         report.each_key("tun", &running.tun, &mut config.tun);
-        // The keys of [log] lead the applied changes, but follow [anycast] among those that need a restart.
+        // In the report, [log] comes first among the applied changes, but after [anycast] among those that
+        // need a restart.
         let log = compare(&running.log, &mut config.log).into_iter();
         let (log_at_restart, log_now): (Vec<_>, Vec<_>) = log.partition(|change| change.needs_restart);
         report.changes("log", log_now);
@@ -54,7 +56,8 @@ impl Reload {
     }
 }
 
-/// The sentences of a [`Reload`]. Its methods also reset the keys of `new` that need a restart to their old values.
+/// Collects the messages of a [`Reload`]. Its methods also reset the keys of `new` that need a restart to
+/// their old values.
 #[derive(Default)]
 struct Report {
     applied: Vec<String>,
@@ -123,7 +126,7 @@ impl Report {
         }
     }
 
-    /// A missing `[http]` is reported like one that listens nowhere.
+    /// Reports changes of `[http]`. A missing section is treated as an empty `listen` list.
     fn http(&mut self, old: &Config, new: &mut Config) {
         let [before, mut after] = [old, &*new].map(|config| {
             let (listen, tls) = (Vec::new(), None);
@@ -185,7 +188,8 @@ fn compare<T: Declared>(old: &T, new: &mut T) -> Vec<Change> {
     changes
 }
 
-/// Whom to run with: the file's members, but another address of this node waits for the next start.
+/// Returns the members to use after the reload. They come from the file, except that a change of this node's
+/// own address needs a restart.
 fn members(running: &Config, file: &Config) -> Vec<MemberConfig> {
     let own = running.node.id;
     let cluster = |config: &Config| config.cluster.as_ref().map(|cluster| cluster.id.clone());
@@ -204,7 +208,7 @@ fn members(running: &Config, file: &Config) -> Vec<MemberConfig> {
     file.members.iter().map(to_run_with).collect()
 }
 
-/// What was added, removed or changed, in the order of the ids.
+/// Describes the added, removed and changed members, sorted by ID.
 fn member_changes(old: &[MemberConfig], new: &[MemberConfig]) -> Vec<String> {
     let index = |members: &[MemberConfig]| -> BTreeMap<NodeId, MemberConfig> {
         members.iter().map(|member| (member.id, member.clone())).collect()
@@ -229,9 +233,10 @@ fn member_changes(old: &[MemberConfig], new: &[MemberConfig]) -> Vec<String> {
     texts
 }
 
-/// What was added, removed, changed or moved in a list of named tables. A reload applies all keys of such a list.
+/// Describes the added, removed, changed and reordered entries of a list of named sections. A reload applies
+/// all keys of such a list.
 ///
-/// Each name is looked up in an ordered map, for a file may hold a hundred thousand users.
+/// Names are looked up in a map, because a file may hold a hundred thousand users.
 fn named<'c, T: Declared>(list: &str, old: &'c [T], new: &'c [T], name: fn(&'c T) -> &'c str) -> Vec<String> {
     let changes =
         |old: &T, new: &T| -> Vec<&str> { differences(old, new).iter().map(|change| change.key).collect() };

@@ -1,4 +1,4 @@
-//! Durations as an operator writes them: a whole number and its unit, `500ms`, `60s`, `5m`, `1h`.
+//! Parses and formats durations, written as a whole number and a unit: `500ms`, `60s`, `5m`, `1h`.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
-/// The error says what it must be.
+/// Parses a duration. The error message shows the valid forms.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let mistake =
         || format!("must be a duration such as \"500ms\", \"60s\", \"5m\" or \"1h\", not \"{text}\"");
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         .ok_or_else(mistake)
 }
 
-/// The inverse of [`parse`], in the largest unit that loses nothing; below a millisecond is cut off.
+/// The inverse of [`parse`]. Uses the largest unit that is exact, and drops fractions of a millisecond.
 pub fn format(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     let exact = |(_, factor): &&(&str, u64)| milliseconds.is_multiple_of(u128::from(*factor));

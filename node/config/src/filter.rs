@@ -11,9 +11,9 @@ use crate::dataplane::filter::portal::{LOCATION_MAX, Redirect};
 use crate::dataplane::filter::{Action, Answer, Direction, Filter, Flow, Rule};
 use crate::dataplane::ip::TCP;
 
-/// Rules of one filter: each packet may be held against all of them.
+/// The maximum number of rules in a filter. Each packet may be compared with all of them.
 const RULES_MAX: usize = 256;
-/// Filters that a policy may name.
+/// The maximum number of filters in a policy.
 pub(super) const FILTERS_MAX: usize = 16;
 
 section! {
@@ -41,12 +41,12 @@ choices! {
     }
 }
 
-/// The address of a page.
+/// The URL of a captive portal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portal(String);
 
 impl Portal {
-    /// Where a browser would connect to, if the address is written as a number.
+    /// Returns the portal's address and port, if the URL's host is an IP address.
     fn server(&self) -> Option<(IpAddr, u16)> {
         let (scheme, rest) = self.0.split_once("://")?;
         let authority = rest.split(['/', '?', '#']).next()?;
@@ -66,7 +66,7 @@ impl Portal {
 }
 
 impl FilterConfig {
-    /// What the packet threads do.
+    /// Returns the packet threads' response to a denied packet.
     pub fn answer(&self) -> Answer {
         match (&self.portal, self.answer) {
             (Some(portal), _) => Answer::Portal(Redirect::new(&portal.0)),
@@ -75,7 +75,8 @@ impl FilterConfig {
         }
     }
 
-    /// Who sees a portal is to reach it wherever it runs: what the filter permits by address and port, and the portal's own.
+    /// Returns the rules that let redirected subscribers reach the portal even on a protected address: the
+    /// filter's permits for a specific address and port, and one for the portal itself.
     pub(super) fn to_portal(&self) -> Vec<Rule> {
         let Some(portal) = &self.portal else {
             return Vec::new();
@@ -102,7 +103,7 @@ impl FilterConfig {
             .collect()
     }
 
-    /// Whether a subscriber may connect there.
+    /// Whether the rules permit a TCP connection from a subscriber to this address and port.
     fn lets_connect(&self, (server, port): (IpAddr, u16)) -> bool {
         let any = match server {
             IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
@@ -125,7 +126,7 @@ impl FilterConfig {
             protocol: TCP,
             transport,
         };
-        // A port as systems give it to whoever connects; SYN and its answer.
+        // Test a SYN from an ephemeral port, and the SYN-ACK.
         let there = flow(any, server, segment(50_000, port, 0x02));
         let back = flow(server, any, segment(port, 50_000, 0x12));
         filter.passes(Direction::In, &there) && filter.passes(Direction::Out, &back)
@@ -181,7 +182,7 @@ pub(super) fn filter_rules(filter: &mut FilterConfig, s: &Section<'_>) {
     }
 }
 
-/// Names that mean two things or nothing, and portals that nobody could reach.
+/// Reports ambiguous or unknown filter names, and portals that their own filter blocks.
 pub(super) fn check(config: &Config, reader: &Reader) {
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
     let filters: HashSet<&String> = config.filters.iter().map(|filter| &filter.name).collect();

@@ -1,4 +1,4 @@
-//! `[[forward]]`: which sessions are switched to another LNS, and to which LNS.
+//! `[[forward]]`, the configuration of tunnel switching: which sessions are switched, and to which next LNS.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use super::{Config, Pattern, PeerIpsec, Secret};
 use crate::lns::endpoint::{BadEndpoint, Endpoint};
 use crate::lns::passing::Told;
 
-/// Endpoints of one section.
+/// The maximum number of endpoints in one section.
 pub(super) const ENDPOINTS_MAX: usize = 16;
 
 section! {
@@ -53,12 +53,13 @@ section! {
     }
 }
 
-/// Tunnels that RADIUS servers order are called so, or so with a colon and a name of theirs behind it.
+/// The name of tunnels that a RADIUS server requests. It may be followed by a colon and a name that the
+/// server chose.
 pub const BY_RADIUS: &str = "radius";
-/// Why nothing else may be.
+/// The message for a section that uses this reserved name.
 pub(super) const OF_RADIUS: &str = "is reserved for tunnels that RADIUS servers request; choose another name";
 
-/// Whether a tunnel that a RADIUS server orders may have this name.
+/// Whether `name` is reserved for tunnels that a RADIUS server requests.
 pub(super) fn is_of_radius(name: &str) -> bool {
     let rest = name.strip_prefix(BY_RADIUS);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
@@ -99,7 +100,7 @@ pub(super) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
     }
 }
 
-/// Notes what single values cannot show.
+/// Reports unknown LAC profiles, and endpoints that would loop back to this node.
 pub(super) fn check(config: &Config, reader: &Reader) {
     let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let listen: HashSet<_> = config.node.listen.iter().collect();
@@ -132,7 +133,7 @@ pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
 }
 
 impl Config {
-    /// Whether a tunnel of this name was ordered by a RADIUS server.
+    /// Whether a RADIUS server requested the tunnel with this name.
     pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {
         is_of_radius(tunnel_name)
     }
@@ -144,7 +145,8 @@ impl Config {
         self.aaa.forward || self.forwards.iter().any(covers)
     }
 
-    /// Where a session of this `[[lac]]` is passed on to; `user` as far as he has said who he is.
+    /// Returns the first `[[forward]]` that matches a session of the profile `lac`. `user` is `None` while
+    /// the user name is unknown.
     pub fn forward(&self, lac: &str, user: Option<&[u8]>) -> Option<&ForwardConfig> {
         let realm = user.and_then(|name| self.login.realm_of(name));
         let whole = user.and_then(|name| with_realm(name, self.login.default_realm.as_deref()));

@@ -21,12 +21,12 @@ section! {
 default_from_keys!(HistoryConfig);
 
 impl HistoryConfig {
-    /// For how long a call is remembered.
+    /// Returns how long a call stays in the history.
     pub fn keep(&self) -> Duration {
         Duration::from_secs(u64::from(self.days) * 24 * 3600)
     }
 
-    /// Octets that all may take.
+    /// Returns the maximum size of the history in bytes.
     pub fn octets(&self) -> u64 {
         self.megabytes << 20
     }

@@ -42,7 +42,7 @@ choices! {
 }
 
 impl LacIpsec {
-    /// The mode that the value demands.
+    /// Returns the required IPsec mode, or `None` if IPsec is off.
     pub const fn mode(self) -> Option<Mode> {
         match self {
             Self::Off => None,
@@ -53,7 +53,8 @@ impl LacIpsec {
 }
 
 impl Config {
-    /// Which LACs must use IPsec. Only addresses decide, because the packet threads do not know a LAC's host name.
+    /// Returns the rules for which LACs must use IPsec. They match only addresses, because the packet threads
+    /// do not have a LAC's host name.
     pub fn ipsec_rules(&self) -> Rules {
         let with_mode = |lac: &LacConfig| {
             let mode = lac.ipsec.mode();
@@ -68,12 +69,13 @@ impl Config {
         }
     }
 
-    /// The mode that [`Self::ipsec_rules`] demand of a LAC that sends to `local`.
+    /// Returns the mode that [`Self::ipsec_rules`] require of a LAC that sends to `local`.
     pub fn ipsec_mode(&self, local: IpAddr, lac: IpAddr) -> Option<Mode> {
         self.ipsec_rules().mode(Some(local), lac.to_canonical())
     }
 
-    /// The mode of the dialled tunnels with this profile: of a `[[forward]]`, a `[[site]]`, or the pseudowires of a `[[lac]]`.
+    /// Returns the IPsec mode of outbound tunnels. `name` identifies a `[[forward]]`, a `[[site]]`, or the
+    /// pseudowires of a `[[lac]]`.
     pub fn ipsec_mode_of_peer(&self, name: &str) -> Option<Mode> {
         let lac = name
             .strip_prefix(crate::lns::ethernet::PREFIX)
@@ -99,13 +101,14 @@ impl Config {
         all.filter_map(|(name, ipsec)| (ipsec == PeerIpsec::Routed).then_some(name.as_str()))
     }
 
-    /// A profile whose LACs dial `[ipsec] addresses` says nothing about datagrams to other addresses.
+    /// Whether the profile's IPsec mode is enforced by the LAC's source address. If `[ipsec] addresses` is
+    /// set, `"required"` is enforced by the destination address instead.
     fn decides_by_peer(&self, lac: &LacConfig) -> bool {
         lac.ipsec != LacIpsec::Required || self.ipsec.addresses.is_empty()
     }
 }
 
-/// Notes what single values cannot show.
+/// Reports IPsec settings that cannot be enforced.
 pub(super) fn check(config: &Config, reader: &Reader) {
     addresses(config, reader);
     let rules = config.ipsec_rules();
@@ -169,7 +172,7 @@ fn addresses(config: &Config, reader: &Reader) {
     }
 }
 
-/// Whether none of a profile's LACs would be held to its own mode.
+/// Whether earlier profiles impose a different IPsec mode on all addresses of this profile.
 fn is_overruled(lac: &LacConfig, rules: &Rules) -> bool {
     networks(lac).iter().all(|net| {
         let first = rules.peers.iter().find(|(earlier, _)| earlier.contains(net));

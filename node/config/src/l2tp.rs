@@ -141,19 +141,19 @@ section! {
 }
 
 impl LacConfig {
-    /// Whether the profile is meant for this LAC.
+    /// Whether the profile matches a LAC with this host name and address.
     pub fn matches(&self, host_name: &[u8], address: IpAddr) -> bool {
         self.is_at(address) && self.host_name.matches(host_name)
     }
 
-    /// Whether a LAC of this section may have this address.
+    /// Whether the profile's `addresses` match this source address.
     pub fn is_at(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
     }
 }
 
-/// Patterns in `called_numbers`; each outgoing call is compared with all of them.
+/// The maximum number of patterns in `called_numbers`. Each outgoing call is compared with all of them.
 const CALLED_NUMBERS_MAX: usize = 1_024;
 
 pub(super) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {

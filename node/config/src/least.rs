@@ -7,12 +7,12 @@ use super::{Config, LoadError};
 const LEAST: &str =
     "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n";
 
-/// That, and further sections.
+/// Parses the minimal configuration with `more` appended.
 pub fn parse(more: &str) -> Result<Config, LoadError> {
     Config::parse(Path::new("h.toml"), &format!("{LEAST}{more}"), [])
 }
 
-/// The same where it has no mistakes.
+/// Parses the minimal configuration with `more` appended, and panics if it is invalid.
 pub fn with(more: &str) -> Config {
     parse(more).expect("a good configuration")
 }

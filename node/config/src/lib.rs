@@ -2,9 +2,9 @@
 //! starts.
 //!
 //! `keys` explains how a key is declared, and each section has its declarations in a module such as `ppp`.
-//! `load` and `read` parse the file, `check` finds errors between sections, `sense` warns about unlikely
-//! settings, `diff` compares two configurations for a reload, and `reference` generates the manual's tables
-//! and the chart's schema.
+//! `load` and `read` parse the file, `check` finds errors between sections, `warnings` reports unlikely
+//! settings, `reload_diff` compares two configurations for a reload, and `generated_docs` produces the
+//! manual's tables and the chart's schema.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

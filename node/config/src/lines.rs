@@ -6,24 +6,26 @@ use std::ops::Range;
 
 use toml_edit::{Document, Item, TomlError, Value};
 
-/// No known key has a longer path, in bytes. What lies below a longer one is not indexed: each entry would repeat that path.
+/// No known key has a longer path, in bytes. The children of a longer path are not indexed, because each
+/// entry would store a copy of that path.
 const PATH_BYTES_MAX: usize = 128;
 
-/// Key paths such as `ppp.mru`, `user[2]` and `node.listen[1]` with their lines.
+/// Maps key paths such as `ppp.mru`, `user[2]` and `node.listen[1]` to their line numbers.
 #[derive(Debug, Default)]
 pub struct Lines(BTreeMap<String, usize>);
 
-/// Where and why a text is no TOML.
+/// A TOML syntax error.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: Option<usize>,
     /// One sentence without the line's content, which may be a secret.
     pub text: String,
 }
 
 impl Lines {
-    /// Fails where the text is no TOML; there is then nothing more to check.
+    /// Indexes the keys of `text`. Fails if the text is not valid TOML, in which case no further check is
+    /// possible.
     pub fn of(text: &str) -> Result<Self, SyntaxError> {
         let starts = LineStarts::of(text);
         let document = Document::parse(text).map_err(|error| syntax_error(text, &starts, &error))?;
@@ -35,7 +37,7 @@ impl Lines {
         Ok(Self(lines.found))
     }
 
-    /// The line of `key`, or of the nearest thing around it that is in the text.
+    /// Returns the line of `key`, or of its closest enclosing table or list if the key is absent.
     pub fn line(&self, key: &str) -> Option<usize> {
         let mut path = key;
         loop {
@@ -59,7 +61,8 @@ fn syntax_error(text: &str, starts: &LineStarts, error: &TomlError) -> SyntaxErr
     SyntaxError { line, text }
 }
 
-/// What word processors and web pages put in the place of quotes and spaces, where it looks right and is not.
+/// Reports a typographic quote or a Unicode space, which word processors and web pages substitute for the
+/// ASCII character.
 fn foreign_character(line: &str) -> Option<String> {
     line.char_indices().find_map(|(at, c)| {
         let plain = match c {
@@ -79,7 +82,8 @@ fn foreign_character(line: &str) -> Option<String> {
     })
 }
 
-/// Offsets at which the lines after the first begin: a file may hold a hundred thousand users.
+/// The byte offset of each line after the first. It allows a binary search, because a file may hold a hundred
+/// thousand users.
 struct LineStarts(Vec<usize>);
 
 impl LineStarts {
@@ -160,7 +164,7 @@ impl Walk {
     }
 }
 
-/// `section.key`, or the key alone at the top.
+/// Returns `section.key`, or only the key at the top level.
 pub fn join(path: &str, key: &str) -> String {
     if path.is_empty() {
         key.to_owned()

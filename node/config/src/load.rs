@@ -15,13 +15,14 @@ use super::secret_file::SecretFiles;
 use super::sections::{self, is_list, single_names};
 use super::{sense, text, upgrade};
 
-/// Variables that set a key begin with this; what follows is `SECTION__KEY`.
+/// The prefix of environment variables that set a key. It is followed by `SECTION__KEY`.
 const PREFIX: &str = "HOLDFAST_";
-/// Size of the largest configuration file, in MiB: room for about 500,000 users.
+/// The maximum size of the configuration file in MiB, enough for about 500,000 users.
 const FILE_MIB_MAX: u64 = 64;
 
 impl Config {
-    /// Reads the file and the environment of this process, and has `judge` look at the files that it names.
+    /// Loads the file, with overrides from this process's environment. `judge` validates the cluster's
+    /// certificate files.
     pub fn load(file: &Path, judge: JudgeFiles) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
         Self::read(file, &text_of(file)?, environment(), secrets, |config, reader| {
@@ -29,8 +30,9 @@ impl Config {
         })
     }
 
-    /// As [`Config::load`], for somebody who writes the file: one that can serve nobody is a mistake too, and so is what `missing` finds
-    /// that this host lacks. Without `judge`, no certificate is read.
+    /// A stricter [`Config::load`] for `holdfast check`. It also rejects a configuration that cannot serve
+    /// any subscriber, or that needs something which `missing` reports as absent on this host. Without
+    /// `judge`, no certificate is read.
     pub fn load_to_check(
         file: &Path,
         judge: Option<JudgeFiles>,
@@ -55,7 +57,7 @@ impl Config {
         Self::parse(file, &text_of(file)?, environment())
     }
 
-    /// The keys in the file and in the environment of this process that the previous release would reject.
+    /// Returns the keys in the file and in this process's environment that the previous release would reject.
     pub fn rollback_obstacles(file: &Path) -> Result<Vec<Mistake>, LoadError> {
         let (text, (variables, _)) = (text_of(file)?, overrides(environment()));
         let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFiles::Unread);
@@ -69,7 +71,8 @@ impl Config {
         Ok(reader.into_mistakes(&lines))
     }
 
-    /// Parses the text of `file` and the given environment; reads neither.
+    /// Parses `text` with overrides from `environment`, without any I/O. `file` is used only in error
+    /// messages.
     pub fn parse(
         file: &Path,
         text: &str,
@@ -78,7 +81,8 @@ impl Config {
         Self::read(file, text, environment, SecretFiles::Unread, |_, _| {})
     }
 
-    /// As [`Config::parse`] without an environment, and a configuration that can serve nobody is a mistake too.
+    /// Like [`Config::parse`] without an environment, but also rejects a configuration that cannot serve any
+    /// subscriber.
     pub fn parse_to_check(file: &Path, text: &str) -> Result<Self, LoadError> {
         Self::read(file, text, [], SecretFiles::Unread, |config, reader| {
             if !reader.has_mistakes() {
@@ -87,7 +91,8 @@ impl Config {
         })
     }
 
-    /// `files` looks at the files that the configuration names.
+    /// Parses and validates a configuration. `files` runs further checks, such as those of the files that it
+    /// names.
     fn read(
         file: &Path,
         text: &str,
@@ -95,7 +100,7 @@ impl Config {
         secrets: SecretFiles,
         files: impl Fn(&Self, &Reader),
     ) -> Result<Self, LoadError> {
-        // Line numbers take a second pass over the text, which only a file with mistakes needs.
+        // Line numbers need a second parse, so they are computed only if there are errors.
         let lines = || Lines::of(text).map_err(|error| of_file(file, error.line, error.text));
         let (variables, mistakes) = overrides(environment);
         let reader = Reader::new(file.to_owned(), by_key(&variables), secrets);
@@ -119,7 +124,7 @@ impl Config {
     }
 }
 
-/// A mistake that is not about a key.
+/// Builds an error that concerns the file and not a specific key.
 fn of_file(file: &Path, line: Option<usize>, text: String) -> LoadError {
     let place = Location::File {
         path: file.to_owned(),
@@ -153,7 +158,7 @@ fn text_of(file: &Path) -> Result<String, LoadError> {
     text::decode(octets).map_err(|error| of_file(file, error.line, error.text))
 }
 
-/// The environment of this process; octets that are no text are replaced, and so found to be mistakes.
+/// Returns this process's environment. Invalid UTF-8 is replaced, so that validation reports it.
 pub fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().map(|(variable, value)| {
         (
@@ -183,7 +188,8 @@ fn merge(
         }
         is_name
     });
-    // The environment cannot reach into the lists, and the merge would copy them twice.
+    // Keep the `[[list]]` sections out of the merge: the environment cannot override them, and the merge
+    // would copy them twice.
     let (mut values, sections): (Map<_, _>, Map<_, _>) = file.into_iter().partition(|(key, _)| is_list(key));
     let merged = config::Config::builder()
         .add_source(Named(sections))
@@ -193,8 +199,8 @@ fn merge(
     Ok(values)
 }
 
-/// What the file holds at its top under plain names. The `config` crate reads a key there as a path, and would make room for
-/// four hundred million entries of `"list[400000000]"`.
+/// The file's top-level entries, restricted to plain names. The `config` crate parses a top-level key as a
+/// path, and would allocate 400 million entries for `"list[400000000]"`.
 #[derive(Clone, Debug)]
 struct Named(Map<String, Value>);
 
@@ -215,9 +221,9 @@ fn is_name(key: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
 }
 
-/// The variables that set a key, and a mistake for each that looks like one and cannot.
+/// Returns the environment variables that set a key, and an error for each malformed one.
 ///
-/// A variable of our prefix without `__` names no key and is none of our business.
+/// A `HOLDFAST_` variable without `__` names no key, and is ignored here.
 fn overrides(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> (BTreeMap<String, String>, Vec<Mistake>) {

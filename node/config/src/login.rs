@@ -57,14 +57,14 @@ section! {
 
 default_from_keys!(LoginConfig);
 
-/// The names of the pools for subscribers for whom RADIUS or their `[[user]]` names none.
+/// The pools that are used if neither RADIUS nor the `[[user]]` names one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DefaultPools {
-    /// For the IPv4 address.
+    /// The pool for the IPv4 address.
     pub ipv4: Option<String>,
-    /// For the /64 of the link.
+    /// The pool for the link's IPv6 /64.
     pub link: Option<String>,
-    /// For the delegated prefix.
+    /// The pool for the delegated prefix.
     pub delegated: Option<String>,
 }
 
@@ -87,7 +87,8 @@ choices! {
 }
 
 impl LoginConfig {
-    /// The rule for this user name. Letter case is ignored, as it is when sessions are counted.
+    /// Returns the rule for duplicate logins of `user`. Letter case is ignored, as it is when sessions are
+    /// counted.
     pub fn duplicate_of(&self, user: &str) -> Duplicate {
         let mut shared = self.shared_users.iter();
         let realm = self.default_realm.as_deref();

@@ -7,11 +7,11 @@ use std::str::FromStr;
 use super::cluster::PORT;
 use crate::lns::endpoint::is_host_name;
 
-/// As `[[member]] address` says it.
+/// The value of `[[member]] address`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberAddress {
     At(SocketAddr),
-    /// Looked up whenever the member is to be dialled.
+    /// A DNS name, which is resolved for each new connection.
     Named {
         host: String,
         port: u16,
@@ -19,7 +19,7 @@ pub enum MemberAddress {
 }
 
 impl MemberAddress {
-    /// As far as the file tells.
+    /// Returns the IP address, or `None` for a DNS name.
     pub fn ip(&self) -> Option<IpAddr> {
         match self {
             Self::At(address) => Some(address.ip()),
@@ -50,7 +50,8 @@ impl Display for MemberAddress {
     }
 }
 
-/// As [`Display`]: members compare digests of this text, and older programs write a plain address so.
+/// Must equal [`Display`]: members compare digests of this text, and older releases format a plain address
+/// like that.
 impl Debug for MemberAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)

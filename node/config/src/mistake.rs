@@ -4,42 +4,43 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-/// Why there is no configuration.
+/// An error in loading the configuration.
 #[derive(Debug)]
 pub enum LoadError {
     /// The file could not be read.
     Read {
-        /// As given by the operator.
+        /// The path as the operator gave it.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// All mistakes, in the order of their lines; never empty.
+    /// All errors in the configuration, sorted by line. Never empty.
     Mistakes(Vec<Mistake>),
 }
 
-/// One mistake.
+/// One error in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// Where to mend it.
+    /// The line or environment variable that has the error.
     pub place: Location,
-    /// Such as `ppp.mru` or `user[2].password`, lists counted from 0; empty when the file is no TOML at all.
+    /// The key's path, such as `ppp.mru` or `user[2].password`, with list indexes from 0. Empty if the file
+    /// is not valid TOML.
     pub key: String,
-    /// What is wrong and, where it helps, what would be right. Never a secret.
+    /// The problem and, where useful, how to fix it. It never contains a secret.
     pub text: String,
 }
 
-/// Where a mistake was made.
+/// The location of a configuration error.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Location {
-    /// In the file; a missing section has no line.
+    /// The configuration file. A missing section has no line number.
     File {
-        /// As given by the operator.
+        /// The path as the operator gave it.
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: Option<usize>,
     },
-    /// In an environment variable, by its name.
+    /// The environment variable with this name.
     Environment(String),
 }
 

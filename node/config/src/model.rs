@@ -14,34 +14,34 @@ use super::{
     PseudowireConfig, QualityConfig, RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig, WebConfig,
 };
 
-/// All that an operator can set.
+/// The complete configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This process: who it is and where it listens.
+    /// The node's identity and listen addresses.
     pub node: NodeConfig,
-    /// The interface towards the core.
+    /// The TUN interface and the fast path.
     pub tun: TunConfig,
-    /// What is logged and how.
+    /// The log level and format.
     pub log: LogConfig,
-    /// The operator's socket.
+    /// The control socket.
     pub api: ApiConfig,
-    /// Who this node is among others; `None` is a cluster of one.
+    /// The cluster settings. `None` on a standalone node.
     pub cluster: Option<ClusterConfig>,
-    /// All members, this node among them, in the file's order; ids and addresses are unique. Empty without `cluster`.
+    /// All members including this node, in file order. IDs and addresses are unique. Empty without `cluster`.
     pub members: Vec<MemberConfig>,
-    /// Tunnels and calls.
+    /// The timers and limits of L2TP tunnels and calls.
     pub l2tp: L2tpConfig,
     /// IPsec for tunnels.
     pub ipsec: IpsecConfig,
-    /// Sessions.
+    /// The PPP settings of sessions.
     pub ppp: PppConfig,
-    /// Who judges subscribers.
+    /// How subscribers are authenticated.
     pub aaa: AaaConfig,
     /// RADIUS servers, in the file's order.
     pub radius: Vec<RadiusConfig>,
-    /// Who may order changes of sessions that run.
+    /// The listeners and clients for CoA and Disconnect requests.
     pub coa: CoaConfig,
-    /// Users by the end of their names; names are unique.
+    /// The settings for each realm. Names are unique.
     pub realms: Vec<RealmConfig>,
     /// Rules for every login.
     pub login: LoginConfig,
@@ -49,49 +49,49 @@ pub struct Config {
     pub pools: Vec<PoolConfig>,
     /// LAC profiles in the file's order; see [`Config::lac`] for which one applies.
     pub lacs: Vec<LacConfig>,
-    /// Whose sessions are passed on to another LNS; the first one that fits counts.
+    /// The tunnel switching rules. The first match applies.
     pub forwards: Vec<ForwardConfig>,
-    /// Lines of our own to other sites; names are unique, among `forwards` too.
+    /// The site-to-site tunnels. Names are unique, also among `forwards`.
     pub sites: Vec<SiteConfig>,
     /// Ethernet pseudowires; names are unique, and so are their VLANs on each trunk.
     pub pseudowires: Vec<PseudowireConfig>,
-    /// What products are held to, in the file's order; names are unique.
+    /// The named sets of rate limits, timeouts and filters, in file order. Names are unique.
     pub policies: Vec<PolicyConfig>,
-    /// Limits on the sum of many sessions, in the file's order; names are unique.
+    /// The rate limits on groups of sessions, in file order. Names are unique.
     pub aggregates: Vec<super::AggregateConfig>,
-    /// What sessions may send and receive, in the file's order; names are unique.
+    /// The packet filters, in file order. Names are unique.
     pub filters: Vec<FilterConfig>,
     /// Local users in the file's order; names are unique.
     pub users: Vec<UserConfig>,
     /// The address that LACs dial, when several nodes share it; `None` without `[anycast]`.
     pub anycast: Option<AnycastConfig>,
-    /// What accounting servers are told.
+    /// The RADIUS accounting settings.
     pub accounting: AccountingConfig,
-    /// What is kept of calls that are over.
+    /// The limits of the call history.
     pub history: HistoryConfig,
-    /// How lines are measured.
+    /// The measurement of loss and latency on subscriber lines.
     pub quality: QualityConfig,
-    /// What no subscriber reaches.
+    /// The addresses that subscribers must not reach.
     pub protect: ProtectConfig,
-    /// Health and metrics; `None`: nobody is told.
+    /// The health and metrics endpoints. `None` disables them.
     pub http: Option<HttpConfig>,
-    /// The HTTP API and the console; `None`: both are off.
+    /// The HTTP API and the console. `None` disables both.
     pub web: Option<WebConfig>,
-    /// Who may use them; names are unique.
+    /// The accounts for the HTTP API and the console. Names are unique.
     pub accounts: Vec<AccountConfig>,
     /// Files that secrets were read from.
     pub secret_files: Vec<PathBuf>,
 }
 
 impl Config {
-    /// The files that it names and that are read with it.
+    /// Returns the secret files and cluster certificate files that are loaded with the configuration.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         let cluster = self.cluster.iter();
         let certificates = cluster.flat_map(|cluster| [&cluster.ca, &cluster.certificate, &cluster.key]);
         self.secret_files.iter().chain(certificates).map(PathBuf::as_path)
     }
 
-    /// Whether members come and go by their files alone.
+    /// Whether members are added and removed automatically (`[cluster] automatic`).
     pub fn is_automatic(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.automatic)
     }
@@ -106,7 +106,7 @@ impl Config {
         self.pools.iter().find(|pool| pool.name == name)
     }
 
-    /// What the pools hand out: all of it is routed and announced as a whole.
+    /// Returns the IPv4 and IPv6 prefixes of all pools. Each is routed and announced as a whole.
     pub fn networks(&self) -> Vec<IpNet> {
         let prefixes = self.pools.iter().flat_map(|pool| &pool.prefixes);
         let units = self.prefix_units();
@@ -116,7 +116,8 @@ impl Config {
             .collect()
     }
 
-    /// All that is routed and announced whole: the pools and the blocks of fixed addresses.
+    /// Returns all networks that are routed and announced as a whole: the pools and the blocks of fixed
+    /// addresses.
     pub fn whole_networks(&self) -> Vec<IpNet> {
         [&self.networks()[..], &self.login.fixed_blocks].concat()
     }
@@ -141,15 +142,15 @@ impl Config {
         self.pools.iter().filter(|pool| !pool.prefixes.is_empty())
     }
 
-    /// Our own IPv4 address inside the sessions, as far as nothing else says which: the first pool's.
+    /// Returns the LNS's default IPv4 address inside sessions: the gateway of the first IPv4 pool.
     pub fn gateway(&self) -> Ipv4Addr {
         self.ipv4_pools()
             .next()
             .map_or(Ipv4Addr::UNSPECIFIED, |pool| pool.gateway)
     }
 
-    /// Our own address inside a session whose subscriber has `address`: the gateway of the pool that holds it,
-    /// else the first pool's.
+    /// Returns the LNS's address inside a session whose subscriber has `address`: the gateway of the pool
+    /// that contains it, or else of the first pool.
     pub fn gateway_for(&self, address: Ipv4Addr) -> Option<Ipv4Addr> {
         let holds = |pool: &&PoolConfig| pool.prefixes.iter().any(|prefix| prefix.contains(&address));
         self.pools
@@ -159,14 +160,13 @@ impl Config {
             .map(|pool| pool.gateway)
     }
 
-    /// Whether a LAC that may open tunnels could send from there.
+    /// Whether an allowed LAC profile matches this source address.
     pub fn may_be_lac(&self, address: IpAddr) -> bool {
         self.lacs.iter().any(|lac| lac.allowed && lac.is_at(address))
     }
 
-    /// The profile for a LAC that calls itself `host_name` and sends from `address`; `None` refuses it.
-    ///
-    /// The file's order decides: the first match wins.
+    /// Returns the first profile, in file order, that matches a LAC's host name and source address. A LAC
+    /// without a profile is refused.
     pub fn lac(&self, host_name: &[u8], address: IpAddr) -> Option<&LacConfig> {
         self.lacs.iter().find(|lac| lac.matches(host_name, address))
     }

@@ -16,7 +16,7 @@ choices! {
 }
 
 impl Mppe {
-    /// The same for a PPP link.
+    /// Converts the setting to the PPP link's MPPE mode.
     pub const fn mode(self) -> Mode {
         match self {
             Self::Off => Mode::Off,
@@ -26,7 +26,7 @@ impl Mppe {
     }
 }
 
-/// Notes where MPPE is wanted but could never be negotiated.
+/// Reports sections that enable MPPE without MS-CHAPv2, so that it could never be negotiated.
 pub(super) fn check(config: &Config, reader: &Reader) {
     const NEEDS: &str = "needs MS-CHAPv2, from which MPPE takes its keys";
     let has_ms_chap = |lac: &LacConfig| {

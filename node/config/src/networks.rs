@@ -19,14 +19,15 @@ mod index;
 
 pub use index::NetIndex;
 
-/// Routes of one session. More are refused.
+/// The maximum number of routes of one session.
 pub const ROUTES_MAX: usize = 64;
 
-/// Fixed networks outside the pools and blocks, in the whole cluster: an address, two prefixes and a route for every session.
-/// Each is a route in every node's kernel and in the routers. At the limit, a login that needs another is rejected.
+/// The cluster-wide limit on fixed networks outside the pools and blocks. It allows an address, two prefixes
+/// and a route for every session. Each is a route in every node's kernel and in the routers. At the limit, a
+/// login that needs another is rejected.
 pub const OUTSIDE_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
 
-/// What no host in the Internet may have (RFC 6890), with its name.
+/// The special-purpose ranges that no internet host may use (RFC 6890), each with its description.
 const NOBODYS: [(&str, &str); 10] = [
     ("0.0.0.0/8", "the reserved range 0.0.0.0/8"),
     ("127.0.0.0/8", "the loopback range"),
@@ -40,25 +41,27 @@ const NOBODYS: [(&str, &str); 10] = [
     ("fec0::/10", "a reserved range"),
 ];
 
-/// How many of our addresses within one network are compared to choose the one that an error names.
+/// If a network contains several infrastructure addresses, at most this many are compared to choose the one
+/// that the error names.
 const CANDIDATES_MAX: usize = 64;
 
-/// Our own addresses, each with its rank (the order in which they were added) and what it is.
+/// The addresses of this node, the other members and the routers. Each has its insertion order and a
+/// description for error messages.
 #[derive(Clone, Debug, Default)]
 pub struct Own(BTreeMap<IpAddr, (usize, String)>);
 
-/// Why a subscriber may not have what he was granted.
+/// Why an address or route from RADIUS or the configuration cannot be assigned to a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
-    /// An address, a prefix or a route.
+    /// An address, prefix or route is not allowed.
     #[error("cannot assign {net} to the subscriber: {why}")]
     Network {
-        /// Which.
+        /// The rejected network.
         net: IpNet,
-        /// In words.
+        /// The reason, for the error message.
         why: String,
     },
-    /// More than [`ROUTES_MAX`].
+    /// The subscriber has more than [`ROUTES_MAX`] routes.
     #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
     Routes(usize),
     /// [`OUTSIDE_MAX`] is reached.
@@ -69,7 +72,7 @@ pub enum Misfit {
 }
 
 impl Own {
-    /// What the configuration says of them.
+    /// Collects the addresses from the configuration, including the pools' gateways.
     pub fn of(config: &Config) -> Self {
         let mut own = Self::but_gateways(config);
         for pool in &config.pools {
@@ -79,7 +82,7 @@ impl Own {
         own
     }
 
-    /// Those that lie in no pool, as gateways may.
+    /// Collects the addresses that must be outside all pools. That excludes the gateways.
     pub fn but_gateways(config: &Config) -> Self {
         let mut own = BTreeMap::new();
         let mut note = |address: IpAddr, what: String| {
@@ -113,21 +116,21 @@ impl Own {
         Self(own)
     }
 
-    /// One more, such as the LAC's through which a subscriber comes.
+    /// Adds an address, such as that of the subscriber's LAC. `what` describes it.
     pub fn and(mut self, address: IpAddr, what: &str) -> Self {
         let rank = self.0.len();
         self.0.entry(address).or_insert_with(|| (rank, what.to_owned()));
         self
     }
 
-    /// The first of our addresses within a network, and what it is.
+    /// Returns the earliest added address within `net`, and its description.
     pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
         let within = self.0.range(net.network()..=net.broadcast());
         let (address, (_, what)) = within.take(CANDIDATES_MAX).min_by_key(|(_, (rank, _))| *rank)?;
         Some((*address, what))
     }
 
-    /// Why no subscriber may have the network.
+    /// Returns the reason why `net` cannot be assigned to a subscriber, or `None` if it can.
     pub fn forbids(&self, net: &IpNet) -> Option<String> {
         if net.prefix_len() == 0 {
             return Some("it is the default route".to_owned());
@@ -142,23 +145,24 @@ impl Own {
     }
 }
 
-/// The name of what nobody may have, if the network reaches into it.
+/// Returns the description of a reserved range that `net` overlaps, if any.
 pub fn nobodys(net: &IpNet) -> Option<&'static str> {
     static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| nobodys_all().collect());
     let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
     PARSED.iter().position(overlaps).map(|at| NOBODYS[at].1)
 }
 
-/// All that nobody may have.
+/// Returns all reserved ranges.
 pub fn nobodys_all() -> impl Iterator<Item = IpNet> {
     let parse = |net: &str| net.parse().expect("the table of them is well formed");
     NOBODYS.iter().map(move |(net, _)| parse(net))
 }
 
-/// Holds all that a profile names against our own addresses and what is nobody's.
+/// Checks a subscriber's fixed addresses and routes against the infrastructure addresses and the reserved
+/// ranges.
 ///
 /// # Errors
-/// The first that does not fit.
+/// The profile has too many routes, or one of its networks is not allowed.
 pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
     if profile.routes.len() > ROUTES_MAX {
         return Err(Misfit::Routes(profile.routes.len()));
@@ -184,8 +188,9 @@ pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
     address.into_iter().chain(prefixes).chain(routes)
 }
 
-/// The route that a subscriber's netmask makes: none if its network overlaps a pool, or contains a block or an address of
-/// ours, because all subscribers share such a network. `[login] netmask_routes` may rule out more.
+/// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
+/// contains a fixed block or an infrastructure address, because all subscribers share such a network.
+/// `[login] netmask_routes` may exclude further networks.
 pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
     let net = IpNet::V4(network);
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);

@@ -2,23 +2,23 @@
 
 use std::fmt;
 
-/// `*` stands for any octets, `?` for one; everything else for itself, ASCII letters in either case.
+/// A glob pattern. `*` matches any number of bytes and `?` matches one. ASCII letter case is ignored.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pattern(String);
 
 impl Pattern {
-    /// Any text is a pattern.
+    /// Creates a pattern. Every string is valid.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// As written.
+    /// Returns the pattern's source text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether the whole of `name` fits. Linear but for the last `*`, to which it falls back: at most
-    /// `pattern * name` steps, so a hostile name cannot make it explode.
+    /// Whether the pattern matches the whole of `name`. It backtracks only to the last `*`, so even a hostile
+    /// name takes at most pattern length times name length steps.
     pub fn matches(&self, name: &[u8]) -> bool {
         let pattern = self.0.as_bytes();
         let (mut p, mut n) = (0, 0);
@@ -34,7 +34,7 @@ impl Pattern {
                 p += 1;
                 n += 1;
             } else if let Some((star, taken)) = retry {
-                // Let the last star swallow one octet more and try the rest again.
+                // Backtrack: let the last `*` match one more byte, and retry the rest.
                 retry = Some((star, taken + 1));
                 p = star + 1;
                 n = taken + 1;

@@ -8,13 +8,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::text;
 
-/// Size of the largest PEM file, in MiB. A bundle of all public certificate authorities has about a quarter of one.
+/// The maximum size of a PEM file in MiB. A bundle of all public CAs has about 0.25 MiB.
 const FILE_MIB_MAX: u64 = 4;
 
-/// All certificates of a file, one at least.
+/// Reads all certificates of a PEM file.
 ///
 /// # Errors
-/// What is wrong with the file, and what to do where that is known.
+/// The file is unreadable or invalid, or contains no certificate.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let octets = read(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&octets).collect();
@@ -25,10 +25,10 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     }
 }
 
-/// The private key of a file.
+/// Reads the private key of a PEM file.
 ///
 /// # Errors
-/// As above.
+/// The file is unreadable, or contains no unencrypted private key.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let octets = zeroize::Zeroizing::new(read(path)?);
     let is_encrypted = octets.windows(9).any(|window| window == b"ENCRYPTED");

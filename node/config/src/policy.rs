@@ -12,11 +12,11 @@ use crate::lns::line_rate::{LineRate, LineType};
 
 /// The longest timeout.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Octets of the smallest burst: a packet of full size and what stands around it.
+/// The minimum burst in bytes: one full-size packet with its headers.
 const BURST_MIN: u32 = 1_600;
-/// Octets of the largest.
+/// The maximum burst in bytes.
 const BURST_MAX: u32 = 1 << 30;
-/// The lowest rate, bit/s: less is a forgotten unit.
+/// The minimum rate limit in bit/s. A lower value probably lacks its unit.
 const RATE_MIN: u64 = 1_000;
 const UNITS: [(char, u64); 3] = [('k', 1_000), ('M', 1_000_000), ('G', 1_000_000_000)];
 
@@ -57,10 +57,10 @@ section! {
 /// What the fast path does with a subscriber's packets above the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RateMode {
-    /// It hands them to the queues of the packet threads.
+    /// Passes them to the queues of the packet threads.
     #[default]
     Shape,
-    /// It drops them.
+    /// Drops them.
     Police,
 }
 
@@ -77,7 +77,7 @@ choices!(LineType {
 });
 
 impl PolicyConfig {
-    /// The limits by the speed of the line, upstream and downstream.
+    /// Returns the limits that are relative to the line speed: upstream, then downstream.
     pub fn line_rates(&self) -> [LineRate; 2] {
         [self.line_percent_up, self.line_percent_down].map(|percent| match percent {
             0 => LineRate::default(),
@@ -94,13 +94,13 @@ impl PolicyConfig {
         self.rate_mode == RateMode::Police
     }
 
-    /// Whether a rate limit follows the speed of the line.
+    /// Whether a rate limit is derived from the line speed.
     pub fn follows_line(&self) -> bool {
         self.line_rates().iter().any(LineRate::is_set)
     }
 }
 
-/// bit/s, as `512k`, `10M`, `1G` or a plain number.
+/// A rate in bit/s, written as `512k`, `10M`, `1G` or a plain number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rate(pub(super) u64);
 
@@ -135,7 +135,7 @@ impl Scalar for Rate {
     }
 }
 
-/// Whether a policy can hold somebody to so many bit/s.
+/// Whether `bits` per second is within the supported range of rate limits.
 pub fn is_rate(bits: u64) -> bool {
     (RATE_MIN..=RATE_MAX).contains(&bits)
 }
@@ -205,7 +205,7 @@ fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
     }
 }
 
-/// A user's policy has to be there.
+/// Reports users whose policy does not exist.
 pub(super) fn check(config: &Config, reader: &Reader) {
     let names: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
     for (index, user) in config.users.iter().enumerate() {

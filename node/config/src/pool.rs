@@ -1,4 +1,4 @@
-//! `[[pool]]`: the addresses that subscribers get. The IPv6 keys are in `prefixes`.
+//! `[[pool]]`: the addresses that subscribers get. `PrefixPoolConfig` has the IPv6 keys.
 
 use std::net::Ipv4Addr;
 

@@ -10,7 +10,7 @@ use super::model::Config;
 use super::networks::NetIndex;
 use super::read::{Raw, Reader, Scalar, Section};
 
-/// Length of the prefix of a link: autoconfiguration knows no other (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
+/// The length of a link prefix. SLAAC supports only a /64 (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
 pub const LINK_LENGTH: u8 = 64;
 /// Shortest prefix of a pool.
 const SHORTEST_PREFIX: u8 = 16;
@@ -52,7 +52,7 @@ impl PrefixPoolConfig {
         self.link.is_empty() && self.delegated.is_empty()
     }
 
-    /// All of its prefixes, each with the length of what is handed out of it.
+    /// Returns the pool's IPv6 prefixes, each with the prefix length that a session gets from it.
     pub fn units(&self) -> impl Iterator<Item = (Ipv6Net, u8)> + '_ {
         let link = self.link.iter().map(|prefix| (*prefix, LINK_LENGTH));
         let delegated = self
@@ -64,7 +64,7 @@ impl PrefixPoolConfig {
 }
 
 impl Config {
-    /// The prefixes of all pools, each with the length of what is handed out of it.
+    /// Returns the IPv6 prefixes of all pools, each with the prefix length that a session gets from it.
     pub fn prefix_units(&self) -> impl Iterator<Item = (Ipv6Net, u8)> + '_ {
         self.pools.iter().flat_map(|pool| pool.ipv6.units())
     }
@@ -103,7 +103,7 @@ pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
     config
 }
 
-/// Notes every mistake with the reader.
+/// Reports invalid or overlapping IPv6 prefixes of pools and users.
 pub fn check(config: &Config, reader: &Reader) {
     let own = own_addresses(config);
     let mut earlier = NetIndex::default();
@@ -135,7 +135,7 @@ fn own_addresses(config: &Config) -> BTreeSet<IpAddr> {
     listen.chain(anycast.copied()).collect()
 }
 
-/// What is wrong with a prefix of a pool by itself.
+/// Returns the errors of one pool prefix, apart from overlaps with other prefixes.
 fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     let mut faults = Vec::new();
     if prefix.prefix_len() < SHORTEST_PREFIX {
@@ -152,7 +152,7 @@ fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     faults
 }
 
-/// Why nobody may have the prefix, whoever says so.
+/// Returns an error if the prefix is not unicast or contains one of this node's addresses.
 fn not_for_subscribers(own: &BTreeSet<IpAddr>, prefix: Ipv6Net) -> Option<String> {
     if !is_unicast(prefix) {
         return Some(format!("{prefix} is not a global unicast or unique local prefix"));
@@ -190,7 +190,8 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
     }
 }
 
-/// Why a prefix cannot be one user's, on the link or delegated, wherever it comes from.
+/// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies
+/// to prefixes from both RADIUS and the configuration.
 pub fn unfit(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
     unfit_beside(&own_addresses(config), prefix, link)
 }
@@ -208,7 +209,7 @@ fn unfit_beside(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<S
     not_for_subscribers(own, prefix)
 }
 
-/// A user's prefix lies outside of all pools, or is one that its pool would hand out.
+/// Returns an error unless a user's prefix is outside all pools, or is exactly one that a pool could assign.
 fn unfit_for_pools(pools: &NetIndex<u8>, prefix: Ipv6Net) -> Option<String> {
     // Pools do not overlap, so a prefix that lies inside one touches no other.
     let (pool, length) = pools.overlapping(prefix).next()?;

@@ -7,9 +7,9 @@ use super::model::Config;
 use super::read::Section;
 use crate::dataplane::filter::{Action, Direction, Rule};
 
-/// Networks that may be added.
+/// The maximum number of entries in `networks`.
 const NETWORKS_MAX: usize = 1_024;
-/// Exceptions: each packet for what is protected may be held against all of them.
+/// The maximum number of exceptions. Each packet to a protected address may be compared with all of them.
 const OPEN_MAX: usize = 256;
 
 section! {
@@ -45,7 +45,8 @@ pub(super) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig
 }
 
 impl Config {
-    /// What subscribers may send to protected addresses: pings of their gateways, what leads to a portal, and what `[protect]` says.
+    /// Returns the rules for traffic that subscribers may send to protected addresses: pings to the gateways,
+    /// access to portals, and `[protect] open`.
     pub fn open_to_subscribers(&self) -> Vec<Rule> {
         let gateways = self.ipv4_pools().map(|pool| {
             let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);

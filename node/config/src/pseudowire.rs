@@ -13,9 +13,9 @@ use super::{Config, Digest, LacIpsec, Secret, SiteTransport, Version};
 use crate::dataplane::ethernet::{Attachment, Vlan};
 use crate::lns::v3::{CookieLength, remote_end_id};
 
-/// Pseudowires in all.
+/// The maximum number of pseudowires.
 pub const PSEUDOWIRES_MAX: usize = 4_096;
-/// Trunks in all. Each packet thread has a socket for each.
+/// The maximum number of trunks. Each packet thread has one socket per trunk.
 const TRUNKS_MAX: usize = 16;
 
 choices! {
@@ -97,7 +97,7 @@ section! {
 }
 
 impl PseudowireConfig {
-    /// Where it ends.
+    /// Returns the trunk and VLAN on which the pseudowire ends.
     pub fn attachment(&self) -> Attachment {
         Attachment {
             trunk: self.trunk.as_str().into(),
@@ -105,12 +105,12 @@ impl PseudowireConfig {
         }
     }
 
-    /// Whether it has no control connection.
+    /// Whether the pseudowire has no control connection.
     pub fn is_static(&self) -> bool {
         matches!(self.signalling, Signalling::Static | Signalling::Keyed)
     }
 
-    /// What carries it, unless the peer calls.
+    /// Returns the transport, UDP or IP. It does not apply if the peer opens the tunnel.
     pub fn transport(&self) -> v3::Transport {
         match (self.signalling, self.transport) {
             (Signalling::Keyed, _) | (_, SiteTransport::Ip) => v3::Transport::Ip,
@@ -118,17 +118,18 @@ impl PseudowireConfig {
         }
     }
 
-    /// Whether a peer of this `[[lac]]` at this address may use it.
+    /// Whether a peer with this LAC profile and address may use the pseudowire.
     pub fn is_for(&self, lac: &str, peer: IpAddr) -> bool {
         self.lac.as_deref() == Some(lac) && self.peer.is_none_or(|configured| configured == peer)
     }
 
-    /// Whether a Remote End ID names it (V-30).
+    /// Whether the Remote End ID `id` identifies this pseudowire (V-30).
     pub fn has_id(&self, id: &[u8]) -> bool {
         id == self.id().as_bytes() || (id.len() == size_of::<u32>() && id == remote_end_id(self.id()))
     }
 
-    /// The session that is requested. For a static pseudowire, all of its state.
+    /// Returns the parameters of the L2TPv3 session to request. For a static pseudowire, they are its
+    /// complete state.
     pub fn wire(&self) -> v3::Pseudowire {
         let format = |text: &Option<Secret>| Format {
             cookie: text.as_ref().and_then(cookie).unwrap_or_default(),
@@ -184,7 +185,7 @@ fn cookie(text: &Secret) -> Option<Cookie> {
 
 pub(super) fn pseudowire_rules(wire: &mut PseudowireConfig, s: &Section<'_>) {
     use Signalling::{Answer, Dial, Keyed, Static};
-    // Each key with whether it is set, the kinds that can use it, and the kinds that need it.
+    // Each entry has a key, whether it is set, the signalling modes that allow it, and those that require it.
     let keys: [(&str, bool, &[Signalling], &[Signalling]); 15] = [
         ("lac", wire.lac.is_some(), &[Answer, Dial], &[Answer, Dial]),
         (
@@ -293,7 +294,7 @@ fn cookie_rules(wire: &PseudowireConfig, s: &Section<'_>) {
     }
 }
 
-/// Notes what single sections cannot show.
+/// Reports conflicts between pseudowires, exceeded limits, and invalid references to other sections.
 pub(super) fn check(config: &Config, reader: &Reader) {
     if config.pseudowires.len() > PSEUDOWIRES_MAX {
         let text = format!("there are more than {PSEUDOWIRES_MAX} [[pseudowire]] sections");

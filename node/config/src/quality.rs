@@ -32,7 +32,8 @@ section! {
 
 default_from_keys!(QualityConfig);
 
-/// An operator who has turned off echoes or the call history gets neither probes nor series without asking for them.
+/// Disables probes if LCP echoes are off, and disables storage if the call history is off. Keys that are set
+/// explicitly are kept.
 pub(super) fn follow_other_sections(
     quality: &mut QualityConfig,
     s: &Section<'_>,

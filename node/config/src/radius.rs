@@ -11,9 +11,10 @@ use super::keys::{choices, combined, duration, list, name, no_key, number, secre
 use super::read::{MISSING, Reader, Section};
 use super::{Config, Secret};
 
-/// RFC 6614 §2.1.
+/// The port of RADIUS over TLS (RFC 6614 §2.1).
 const TLS_PORT: u16 = 2083;
-/// What the packets in a TLS stream are signed with (RFC 6614 §2.3): the stream protects them.
+/// The fixed shared secret of RADIUS over TLS (RFC 6614 §2.3). It can be public because TLS protects the
+/// packets.
 const TLS_SECRET: &str = "radsec";
 /// The shortest interval of Status-Server packets (RFC 3539 §3.4.1).
 const SHORTEST_STATUS: Duration = Duration::from_secs(6);
@@ -63,7 +64,7 @@ section! {
     }
 }
 
-/// `[aaa] unknown_policy`: nobody comes in by a name that is not known.
+/// The value of `[aaa] unknown_policy` that rejects a login with an unknown policy or filter.
 const REFUSE: &str = "refuse";
 
 choices! {
@@ -127,9 +128,9 @@ choices! {
 /// How a server is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// RFC 2865.
+    /// RADIUS over UDP (RFC 2865).
     Udp,
-    /// RFC 6614.
+    /// RADIUS over TLS, also called RadSec (RFC 6614).
     Tls(TlsSettings),
 }
 
@@ -239,7 +240,8 @@ pub(super) fn realm_rules(realm: &mut RealmConfig, s: &Section<'_>) {
     realm.name.make_ascii_lowercase();
 }
 
-/// Notes what single values cannot show.
+/// Reports unknown server groups and policies, duplicate servers, and an `[aaa] local` that needs a missing
+/// server.
 pub fn check(config: &Config, reader: &Reader) {
     let known: HashSet<&String> = config.radius.iter().map(|server| &server.group).collect();
     let mut groups = vec![("aaa.radius".to_owned(), &config.aaa.radius)];
@@ -293,7 +295,8 @@ pub fn check(config: &Config, reader: &Reader) {
 }
 
 impl Config {
-    /// Which groups of servers judge a user who calls himself `name`, of a LAC with this profile; none: the users of the configuration do.
+    /// Returns the RADIUS server groups that authenticate the user `name` from a LAC with this profile. An
+    /// empty list selects the local users.
     pub fn radius_groups(&self, profile: &str, name: &[u8]) -> &[String] {
         if self.aaa.local == LocalUse::Only {
             return &[];

@@ -20,10 +20,10 @@ use super::lines::{Lines, join};
 use super::mistake::{Location, Mistake};
 use super::secret_file::SecretFiles;
 
-/// Said of a key that has to be there.
+/// The error message for a missing required key.
 pub const MISSING: &str = "is missing";
 
-/// The sources behind the values, and the mistakes found so far.
+/// Tracks where the configuration's values come from, and collects the errors.
 #[derive(Debug)]
 pub struct Reader {
     file: PathBuf,
@@ -31,11 +31,11 @@ pub struct Reader {
     variables: BTreeMap<String, String>,
     secrets: SecretFiles,
     secrets_read: RefCell<Vec<PathBuf>>,
-    /// The text of each mistake by its key, which has one at most.
+    /// The error messages by key. Each key has at most one.
     mistakes: RefCell<BTreeMap<String, String>>,
 }
 
-/// One table and the keys that have been asked for.
+/// One TOML table that is being read, and the keys that have been requested from it.
 #[derive(Debug)]
 pub struct Section<'r> {
     reader: &'r Reader,
@@ -46,7 +46,8 @@ pub struct Section<'r> {
     given: Vec<&'static str>,
 }
 
-/// What a single value may become. The error says what it must be, without the name of the key.
+/// A type that can be parsed from a single value. An error message describes the valid values, without naming
+/// the key.
 pub trait Scalar: Sized {
     /// How the manual and the chart's schema describe the values.
     const KIND: Kind = Kind::Text;
@@ -60,7 +61,7 @@ pub trait Scalar: Sized {
     }
 }
 
-/// A value with its origin.
+/// An unparsed value, and whether it comes from the environment.
 #[derive(Debug)]
 pub struct Raw {
     kind: ValueKind,
@@ -68,7 +69,7 @@ pub struct Raw {
 }
 
 impl Reader {
-    /// `variables` by the key that they set.
+    /// `variables` maps each overridden key to the name of its environment variable.
     pub fn new(file: PathBuf, variables: BTreeMap<String, String>, secrets: SecretFiles) -> Self {
         Self {
             file,
@@ -79,12 +80,12 @@ impl Reader {
         }
     }
 
-    /// Whether there is any mistake.
+    /// Whether any error has been recorded.
     pub fn has_mistakes(&self) -> bool {
         !self.mistakes.borrow().is_empty()
     }
 
-    /// Takes back that `key` is missing: it is there, and misspelt.
+    /// Discards the "is missing" error of `key`, because the key is present but misspelt.
     fn found_misspelt(&self, key: &str) {
         let mut mistakes = self.mistakes.borrow_mut();
         if mistakes.get(key).is_some_and(|text| text.starts_with(MISSING)) {
@@ -92,21 +93,22 @@ impl Reader {
         }
     }
 
-    /// Whether the value of `key`, or an element of it, is a mistake already.
+    /// Whether `key`, or an element of its list, already has an error.
     pub fn is_wrong(&self, key: &str) -> bool {
         let (wrong, element) = (self.mistakes.borrow(), format!("{key}["));
         let first = wrong.range(element.clone()..).next();
         wrong.contains_key(key) || first.is_some_and(|(first, _)| first.starts_with(&element))
     }
 
-    /// Notes a mistake at `key`. A value that is wrong already is not judged again: what was dropped of it would look missing.
+    /// Records an error for `key`, unless it already has one. An invalid value is discarded, so later checks
+    /// would wrongly report it as missing.
     pub fn mistake(&self, key: &str, text: impl Into<String>) {
         if !self.is_wrong(key) {
             self.mistakes.borrow_mut().insert(key.to_owned(), text.into());
         }
     }
 
-    /// All mistakes, the file's first and in the order of its `lines`.
+    /// Returns all errors: first those in the file, sorted by line, then those in the environment.
     pub fn into_mistakes(self, lines: &Lines) -> Vec<Mistake> {
         let placed = |(key, text): (String, String)| Mistake {
             place: self.place(lines, &key),
@@ -131,7 +133,7 @@ impl Reader {
 }
 
 impl<'r> Section<'r> {
-    /// The top of the file.
+    /// Creates the section for the file's top-level table.
     pub fn root(reader: &'r Reader, values: Map<String, Value>) -> Self {
         Self::new(reader, String::new(), values)
     }
@@ -198,7 +200,7 @@ impl<'r> Section<'r> {
         self.reader.secrets_read.borrow().clone()
     }
 
-    /// Notes a mistake at a key of this table.
+    /// Records an error for a key of this table.
     pub fn mistake(&self, key: &str, text: impl Into<String>) {
         self.reader.mistake(&self.path_of(key), text);
     }
@@ -221,18 +223,18 @@ impl<'r> Section<'r> {
         self.has(key) && !self.reader.mistakes.borrow().contains_key(&self.path_of(key))
     }
 
-    /// The text by which the environment sets a key.
+    /// Returns the value of `key` if an environment variable sets it.
     pub fn variable(&self, key: &str) -> Option<String> {
         let value = self.values.get(key).filter(|value| value.origin().is_some())?;
         value.clone().into_string().ok()
     }
 
-    /// Passes a key over that was read otherwise.
+    /// Marks a key as read, because the caller has handled it separately.
     pub fn skip(&mut self, key: &'static str) {
         let _ = self.take(key);
     }
 
-    /// `[key]`; empty when it is not there.
+    /// Returns the table `[key]`, or an empty table if it is absent.
     pub fn section(&mut self, key: &'static str) -> Section<'r> {
         let values = match self.take(key).map(|value| value.kind) {
             None => Map::new(),
@@ -262,7 +264,7 @@ impl<'r> Section<'r> {
             .collect()
     }
 
-    /// `[[key]]`, in order.
+    /// Returns the tables `[[key]]` in file order.
     pub fn sections(&mut self, key: &'static str) -> Vec<Section<'r>> {
         let values = match self.take(key).map(|value| value.kind) {
             None => Vec::new(),
@@ -288,13 +290,13 @@ impl<'r> Section<'r> {
         sections
     }
 
-    /// A value that may be missing; `None` also after a mistake.
+    /// Reads a value. Returns `None` if it is missing or invalid.
     pub fn optional<T: Scalar>(&mut self, key: &'static str) -> Option<T> {
         let value = self.take(key)?;
         self.convert(&self.path_of(key), value)
     }
 
-    /// A number within a range, inclusive; `None` also after a mistake.
+    /// Reads a number within `range`. Returns `None` if it is missing or invalid.
     pub fn number<T>(&mut self, key: &'static str, range: RangeInclusive<T>) -> Option<T>
     where
         T: TryFrom<i64> + PartialOrd + Display,
@@ -310,7 +312,7 @@ impl<'r> Section<'r> {
         }
     }
 
-    /// A duration within a range, inclusive; `None` also after a mistake.
+    /// Reads a duration within `range`. Returns `None` if it is missing or invalid.
     pub fn duration(&mut self, key: &'static str, range: RangeInclusive<Duration>) -> Option<Duration> {
         let value = self.optional(key)?;
         if range.contains(&value) {
@@ -321,7 +323,7 @@ impl<'r> Section<'r> {
         None
     }
 
-    /// A list of values; `None` when missing. Elements that are mistakes are left out.
+    /// Reads a list, and omits invalid elements. Returns `None` if the key is missing or not a list.
     pub fn list<T: Scalar>(&mut self, key: &'static str) -> Option<Vec<T>> {
         let value = self.take(key)?;
         let elements = match value.kind {
@@ -344,7 +346,7 @@ impl<'r> Section<'r> {
         Some(elements.into_iter().enumerate().filter_map(convert).collect())
     }
 
-    /// To be called when all keys have been asked for: what is left is unknown.
+    /// Reports the remaining keys as unknown. Call it after all known keys have been read.
     pub fn finish(self) {
         for (key, value) in &self.values {
             let likely = self
@@ -384,7 +386,7 @@ impl<'r> Section<'r> {
 }
 
 impl Raw {
-    /// A whole number that is written as one.
+    /// Returns the value if it is a TOML integer. Strings are not converted.
     pub fn whole_number(&self) -> Option<i64> {
         match self.kind {
             ValueKind::I64(number) => Some(number),
@@ -392,7 +394,7 @@ impl Raw {
         }
     }
 
-    /// A string.
+    /// Returns the value if it is a string, and an error message otherwise.
     pub fn text(&self) -> Result<&str, String> {
         match &self.kind {
             ValueKind::String(text) => Ok(text),

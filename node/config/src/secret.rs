@@ -10,17 +10,17 @@ use zeroize::Zeroizing;
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
-    /// Takes over the octets; the caller's buffer becomes the secret's own.
+    /// Takes ownership of the bytes. A `Vec` is moved, so no copy is left behind.
     pub fn new(octets: impl Into<Vec<u8>>) -> Self {
         Self(Zeroizing::new(octets.into()))
     }
 
-    /// The octets, for a digest or a comparison; never for a log line.
+    /// Returns the bytes, for a digest or a comparison. Never log them.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 
-    /// Whether it has no octets at all.
+    /// Whether the secret has length zero.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -32,7 +32,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Takes the same time wherever two secrets of one length differ.
+/// Compares secrets of equal length in constant time.
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()

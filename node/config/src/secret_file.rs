@@ -9,20 +9,20 @@ use zeroize::Zeroizing;
 use super::Secret;
 use super::read::Section;
 
-/// Octets of such a file. A longer one is not a secret, but another file.
+/// The maximum size of a secret file. A larger file is probably the wrong one.
 const OCTETS_MAX: u64 = 4096;
 
-/// Where secrets are read.
+/// Whether secret files are read, and from where.
 #[derive(Clone, Debug)]
 pub enum SecretFiles {
-    /// Relative paths start from this folder, the configuration file's.
+    /// Files are read. Relative paths start from this directory, which contains the configuration file.
     Below(PathBuf),
-    /// They may not be there: a file's path stands for what is in it.
+    /// Files are not read, because they may not exist. Each path is used as a placeholder for its secret.
     Unread,
 }
 
 impl SecretFiles {
-    /// The file's whole path, and what is in it.
+    /// Returns the file's full path and the secret in it.
     pub fn read(&self, path: &Path) -> (PathBuf, Result<Secret, String>) {
         match self {
             Self::Below(folder) => {
@@ -36,7 +36,7 @@ impl SecretFiles {
 }
 
 impl Section<'_> {
-    /// A secret that stands here, or in the file that `file_key` names.
+    /// Reads a secret from `key`, or from the file that `file_key` names.
     pub fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
         let is_here = self.has(key);
         let here = self.optional(key);
@@ -55,7 +55,7 @@ impl Section<'_> {
     }
 }
 
-/// The last line break is the editor's, not the secret's.
+/// Reads a secret file. One trailing line break is removed, because editors add it.
 fn read(path: &Path) -> Result<Secret, String> {
     let shown = path.display();
     let mut octets = Zeroizing::new(Vec::new());

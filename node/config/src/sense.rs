@@ -17,23 +17,24 @@ use crate::attributes::AttributeName;
 use crate::attributes::dictionary::attribute::TUNNEL_SERVER_ENDPOINT;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Variables of our prefix that are no keys.
+/// The `HOLDFAST_` variables that are valid although they set no key.
 const OTHER_VARIABLES: [&str; 2] = ["HOLDFAST_FAULT_INJECTION", "HOLDFAST_SUPERVISED"];
 
-/// Notes why nobody could ever get in. For files without mistakes, as what is misspelt looks missing.
+/// Reports an error if no subscriber could ever log in. Call it only if there are no other errors, because a
+/// misspelt key appears to be missing.
 pub fn check(config: &Config, reader: &Reader) {
     for (key, text) in config.serves_nobody() {
         reader.mistake(key, text);
     }
 }
 
-/// What the operator of a cluster of two members must know.
+/// The warning about the limits of a two-member cluster.
 pub const PAIR_LIMITS: &str = "If one node fails, the survivor keeps the established sessions but takes no new calls, \
     and stops forwarding at [cluster] isolation_limit unless you power off the other node and run \"holdfast cluster \
     promote --force\". We recommend that you add a witness, which makes failover automatic";
 
 impl Config {
-    /// What is allowed and hardly meant, one sentence each.
+    /// Returns one warning for each setting that is valid but probably unintended.
     pub fn warnings(&self) -> Vec<String> {
         let useless = self.serves_nobody().into_iter();
         let mut warnings: Vec<_> = useless.map(|(key, text)| format!("{key}: {text}")).collect();
@@ -51,7 +52,8 @@ impl Config {
         warnings
     }
 
-    /// Who would get no DNS server. It is not among [`Self::warnings`], since a node that leaves DNS to RADIUS would log it at each reload.
+    /// Returns a warning if some subscribers would get no DNS server. It is not among [`Self::warnings`],
+    /// because a node that leaves DNS to RADIUS would log it at each reload.
     pub fn no_dns(&self) -> Option<String> {
         let has_ipv4 =
             self.ipv4_pools().next().is_some() || self.users.iter().any(|user| user.address.is_some());
@@ -92,7 +94,8 @@ impl Config {
         ))
     }
 
-    /// A wide entry such as Cisco-AVPair can hide a request for tunnel switching, and the server may not have checked that user's password.
+    /// Warns if `ignore_attributes` hides requests for tunnel switching, as a broad entry such as
+    /// Cisco-AVPair does. The RADIUS server may not have checked such a user's password.
     fn ignored_endpoints(&self) -> Option<String> {
         let endpoints = [
             AttributeName::new(None, TUNNEL_SERVER_ENDPOINT),
@@ -107,13 +110,13 @@ impl Config {
         ))
     }
 
-    /// Whether this node only votes.
+    /// Whether this node is a witness, which votes but serves no subscribers.
     pub fn is_witness(&self) -> bool {
         let mut members = self.members.iter();
         members.any(|member| member.id == self.node.id && member.witness)
     }
 
-    /// Why no subscriber can come in whatever happens, with the key to look at.
+    /// Returns the reasons why no subscriber can log in, each with the key to fix.
     fn serves_nobody(&self) -> Vec<(&'static str, &'static str)> {
         if self.is_witness() {
             return Vec::new();
@@ -129,7 +132,7 @@ impl Config {
         no_lac.into_iter().chain(self.no_judge()).collect()
     }
 
-    /// Why nobody can say who may come in.
+    /// Returns a key and an error message if neither local users nor RADIUS can authenticate a subscriber.
     fn no_judge(&self) -> Option<(&'static str, &'static str)> {
         let users = !self.users.is_empty();
         if (users && self.users_count()) || self.servers_judge() {
@@ -154,7 +157,7 @@ impl Config {
         })
     }
 
-    /// The groups of servers that some subscriber is judged by.
+    /// Returns each list of RADIUS server groups that a LAC profile or a realm selects.
     fn judges(&self) -> impl Iterator<Item = &Vec<String>> {
         let allowed = self.lacs.iter().filter(|lac| lac.allowed);
         let has_default = allowed.clone().any(|lac| lac.radius.is_none());
@@ -163,12 +166,12 @@ impl Config {
         of_lacs.chain(self.realms.iter().map(|realm| &realm.radius))
     }
 
-    /// Whether the file's users judge anybody.
+    /// Whether any login is checked against the local users.
     fn users_count(&self) -> bool {
         self.aaa.local != LocalUse::Never || self.judges().any(Vec::is_empty)
     }
 
-    /// Whether any RADIUS server judges anybody.
+    /// Whether any login is authenticated by a RADIUS server.
     fn servers_judge(&self) -> bool {
         let asked = self.radius.iter().filter(|server| server.auth_port != 0);
         let asked: HashSet<&String> = asked.map(|server| &server.group).collect();
@@ -193,7 +196,7 @@ impl Config {
         })
     }
 
-    /// Orders of servers that nobody listens for.
+    /// Warns about CoA clients without a listen address.
     fn unheard_orders(&self) -> Option<String> {
         (!self.coa.policy.clients.is_empty() && self.coa.listen.is_empty()).then(|| {
             "[coa] listen is not set, so the node does not receive CoA-Requests or Disconnect-Requests from \
@@ -202,7 +205,8 @@ impl Config {
         })
     }
 
-    /// Secrets that were hardly meant so: in double quotes TOML reads "\n" as a new line.
+    /// Warns about control characters in secrets. They usually come from a backslash in double quotes, which
+    /// TOML reads as an escape.
     fn changed_secrets(&self) -> Vec<String> {
         let users = self
             .users
@@ -227,7 +231,7 @@ impl Config {
         .collect()
     }
 
-    /// LAC profiles that anybody fits who can send us packets.
+    /// Warns about a LAC profile that lets any host open tunnels.
     fn open_to_all(&self) -> Option<String> {
         let is_open = |lac: &super::LacConfig| lac.secret.is_none() && lac.addresses.is_empty();
         let open = |lac: &&super::LacConfig| lac.allowed && is_open(lac) && lac.ipsec.mode().is_none();
@@ -239,7 +243,7 @@ impl Config {
         ))
     }
 
-    /// Intervals at which a line would be busy with our questions.
+    /// Warns about keepalive intervals below one second.
     fn hasty(&self) -> Vec<String> {
         let intervals = [
             ("[l2tp] hello_interval", self.l2tp.hello_interval, "LAC"),
@@ -288,7 +292,7 @@ impl Config {
     }
 }
 
-/// One sentence for each variable that looks as if it set a key and does not.
+/// Returns a warning for each `HOLDFAST_` variable that is ignored because it names no key.
 pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
     let strays = environment.into_iter().filter_map(|(variable, value)| {
         let rest = variable.strip_prefix("HOLDFAST_")?;
@@ -314,7 +318,8 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
     strays.collect()
 }
 
-/// Kubernetes tells each pod of the services beside it, and one of them may be called "holdfast" or "holdfast-...".
+/// Whether Kubernetes has set this variable. It sets variables for each Service in a pod's namespace, and a
+/// Service may be named "holdfast" or "holdfast-...".
 fn is_of_kubernetes(rest: &str, value: &str) -> bool {
     let address = ["tcp://", "udp://", "sctp://"]
         .iter()
@@ -343,7 +348,7 @@ mod tests {
         config.expect("no mistake").warnings()
     }
 
-    /// The one warning begins or goes on with this.
+    /// Asserts that there is exactly one warning, and that it contains `text`.
     fn warns(parts: &[&str], text: &str) {
         let warnings = warnings(parts);
         assert!(

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use crate::keys::Declared;
 use crate::{Config, Secret, Transport};
 
-/// Keys that describe the host or its place in the network.
+/// The keys that may differ between members, because they describe the host or its place in the network.
 const PER_NODE: &[(&str, &[&str])] = &[
     (
         "[node]",
@@ -56,11 +56,11 @@ const PER_NODE: &[(&str, &[&str])] = &[
     ("[[lac]]", &["path_mtu"]),
 ];
 
-/// Takes a section's header, a key and the key's value, which may be a secret.
+/// A callback that receives a section's header, a key and the key's value, which may be a secret.
 type Visit<'a> = &'a mut dyn FnMut(&'static str, &'static str, &[u8]);
 
 impl Config {
-    /// In place of a key: the number of times that the section occurs.
+    /// The pseudo-key under which the number of occurrences of a section is reported.
     pub const ENTRIES: &str = "";
 
     /// Visits every value that must be equal on all members. Sections that this node does not use are left out.
@@ -147,7 +147,7 @@ impl Config {
     }
 }
 
-/// For sections whose order has no effect.
+/// Sorts sections by name, so that members agree even if their files list them in a different order.
 fn sorted<T>(entries: &[T], name: fn(&T) -> &String) -> Vec<&T> {
     let mut entries = Vec::from_iter(entries);
     entries.sort_by_key(|entry| name(entry));

@@ -15,9 +15,9 @@ use crate::lns::endpoint::Endpoint;
 use crate::lns::profile::Route;
 use crate::lns::v3::CookieLength;
 
-/// Sites in all; each is looked at several times a second.
+/// The maximum number of sites. Each site is polled several times per second.
 const SITES_MAX: usize = 1_024;
-/// Octets of a password that any method can carry (RFC 1334 §2.2.1).
+/// The longest password, in bytes, that every authentication method supports (RFC 1334 §2.2.1).
 const PASSWORD_MAX: usize = 255;
 
 section! {
@@ -135,7 +135,7 @@ fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
     }
 }
 
-/// Notes what single values cannot show.
+/// Reports conflicts between sites and other sections, invalid routes, and exceeded limits.
 pub(super) fn check(config: &Config, own: &Own, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
         reader.mistake(

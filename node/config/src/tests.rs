@@ -6,7 +6,7 @@ use holdfast_cluster::NodeId;
 
 use super::*;
 
-/// The least that is right, with lines 1 to 8; tests append to it.
+/// A minimal valid configuration of 8 lines. Tests append to it.
 const BASE: &str = "\
 [[pool]]
 name = \"p\"
@@ -32,7 +32,7 @@ fn parse_with(text: &str, environment: &[(&str, &str)]) -> Result<Config, Vec<St
     })
 }
 
-/// Appends `more` to the base and expects these mistakes, each by its beginning, and no others.
+/// Appends `more` to the base configuration, and asserts exactly these errors. Each is matched by prefix.
 #[track_caller]
 fn expect(more: &str, expected: &[&str]) {
     let found = parse(&format!("{BASE}{more}")).err().unwrap_or_default();
@@ -97,7 +97,7 @@ fn sections() {
     );
 }
 
-/// A right `[cluster]` of node 1 and its members; begins with line 9.
+/// A valid `[cluster]` section for node 1, with its members. After `BASE`, it starts at line 9.
 const CLUSTER: &str = "\
 [cluster]
 id = \"c-1\"
@@ -161,7 +161,7 @@ fn one_file_serves_all_pods_of_a_statefulset() {
     }
 }
 
-// Long, since it is a table: a mistake, and what is said of it.
+// The test is long because it is a table of invalid inputs and their error messages.
 #[test]
 fn mistakes_in_a_cluster() {
     let with = |from: &str, to: &str| CLUSTER.replacen(from, to, 1);
@@ -493,7 +493,7 @@ fn a_hundred_thousand_users_load() {
             "[[user]]\nname = \"user{user}\"\npassword = \"secret{user}\"\n"
         ));
     }
-    // What is quadratic would take hours.
+    // A check with quadratic complexity would take hours here.
     assert_eq!(parse(&text).expect("no mistake").users.len(), 100_000);
 }
 

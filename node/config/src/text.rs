@@ -5,19 +5,19 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The octets that are no text.
+/// The file is neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoText {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: Option<usize>,
-    /// What is wrong and what helps.
+    /// The problem and its remedy.
     pub text: String,
 }
 
-/// The content of a file of at most `limit` bytes. A device or a pipe has no size, so reading stops at the limit.
+/// Reads a file of at most `limit` bytes. A device or a pipe has no size, so reading stops at the limit.
 ///
 /// # Errors
-/// [`io::ErrorKind::FileTooLarge`], or what the system reports.
+/// [`io::ErrorKind::FileTooLarge`], or the operating system's error.
 pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let size = file.metadata()?.len();
@@ -32,7 +32,8 @@ pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Reads the octets of a file. No TOML holds a zero, so that one of the first two octets is zero tells UTF-16.
+/// Decodes the contents of a file. TOML never contains NUL, so a zero in the first two bytes indicates
+/// UTF-16.
 pub fn decode(octets: Vec<u8>) -> Result<String, NoText> {
     match octets.as_slice() {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),

@@ -1,4 +1,5 @@
-//! What the configuration has to do with upgrades: `[node] auto_finalize`, and the keys that prevent a rollback.
+//! Configuration support for upgrades: `[node] auto_finalize`, and the detection of keys that prevent a
+//! rollback.
 
 use std::time::Duration;
 

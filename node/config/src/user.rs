@@ -1,4 +1,4 @@
-//! `[[user]]`: local users, which Holdfast authenticates without RADIUS. The IPv6 keys are in `prefixes`.
+//! `[[user]]`: local users, which Holdfast authenticates without RADIUS. `UserPrefixes` has the IPv6 keys.
 
 use std::net::Ipv4Addr;
 

@@ -13,9 +13,9 @@ use crate::lns::v3::{CookieLength, Dialling};
 /// A version of L2TP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// RFC 2661.
+    /// L2TPv2 (RFC 2661).
     V2,
-    /// RFC 3931.
+    /// L2TPv3 (RFC 3931).
     V3,
 }
 
@@ -72,7 +72,8 @@ impl Scalar for CookieLength {
 }
 
 impl Digest {
-    /// The algorithm for this setting. Without one, there is a digest if there is a secret.
+    /// Returns the digest algorithm for `setting`. The default is MD5 if there is a secret, and otherwise no
+    /// digest.
     pub fn algorithm(setting: Option<Self>, has_secret: bool) -> Option<Algorithm> {
         match setting {
             Some(Self::Md5) => Some(Algorithm::Md5),
@@ -84,7 +85,7 @@ impl Digest {
 }
 
 impl SiteConfig {
-    /// `None` if the site is dialled only with L2TPv2.
+    /// Returns the L2TPv3 options for dialling the site, or `None` if it uses only L2TPv2.
     pub fn v3(&self) -> Option<Dialling> {
         self.versions.contains(&Version::V3).then(|| Dialling {
             offer: Offer {
@@ -172,7 +173,8 @@ pub(super) fn site_rules(site: &SiteConfig, s: &Section<'_>) {
     }
 }
 
-/// `keys` are those that only L2TPv3 uses, each with whether it is set.
+/// Checks `versions`, and rejects L2TPv3 keys if version 3 is disabled. `keys` lists those keys, each with
+/// whether it is set.
 fn common_rules(versions: &[Version], keys: &[(&str, bool)], s: &Section<'_>) {
     if !matches!(
         versions,

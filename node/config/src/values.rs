@@ -141,7 +141,8 @@ impl Scalar for PathBuf {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         let path = PathBuf::from(text);
-        // A relative path would mean another place, and so no sessions, once started from another folder.
+        // Reject relative paths: started from another working directory, the daemon would not find its
+        // sessions.
         if path.is_absolute() {
             Ok(path)
         } else {
@@ -172,7 +173,7 @@ impl Scalar for Pattern {
     }
 }
 
-/// A non-empty name without control characters, at most `N` octets.
+/// A non-empty name of at most `N` bytes, without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Name<const N: usize>(pub String);
 
@@ -186,7 +187,7 @@ impl<const N: usize> Scalar for Name<N> {
     }
 }
 
-/// Name of a network interface: 1 to 15 octets, as the kernel allows.
+/// The name of a network interface: 1 to 15 bytes, which is the kernel's limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceName(pub String);
 
@@ -203,7 +204,7 @@ impl Scalar for InterfaceName {
     }
 }
 
-/// File mode in octal; nobody but owner and group may have any right.
+/// A file mode in octal that grants access only to the owner and optionally the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SocketMode(pub u32);
 
@@ -247,12 +248,13 @@ impl Scalar for LogLevel {
                  not \"{text}\""
             )
         };
-        // The filter would take a single unknown word for a target's name and log everything of it.
+        // The filter would treat a single unknown word as a target name, and enable all levels for that
+        // target.
         let plain = !text.contains(['=', ',', '[', ':']);
         if plain && !LOG_LEVELS.contains(&text.to_ascii_lowercase().as_str()) {
             return Err(mistake());
         }
-        // Not the richer EnvFilter: what it takes for regular expressions can cost minutes.
+        // Use Targets and not EnvFilter, whose regular expressions can take minutes to compile.
         text.parse::<Targets>()
             .map(|_| Self(text.to_owned()))
             .map_err(|_| mistake())

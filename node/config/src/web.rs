@@ -17,13 +17,15 @@ use super::{Config, Secret};
 
 /// The default TCP port.
 pub const PORT: u16 = 9702;
-/// Each request looks at every account, and members exchange one number per account.
+/// The maximum number of accounts. Each request searches all accounts, and members exchange one logout count
+/// per account.
 pub const ACCOUNTS_MAX: usize = 500;
-/// Starts a `token_hash`.
+/// The prefix of a `token_hash`.
 pub const TOKEN_SCHEME: &str = "sha256";
-/// Starts a `password_hash`.
+/// The prefix of a `password_hash`.
 pub const PASSWORD_SCHEME: &str = "pbkdf2-sha256";
-/// Of PBKDF2. RFC 8018 §4.2 recommends the minimum, and the maximum bounds the time of a login.
+/// The allowed PBKDF2 iteration counts. RFC 8018 §4.2 recommends the minimum, and the maximum bounds the time
+/// of a login.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 1_000..=10_000_000;
 
 section! {
@@ -97,7 +99,7 @@ pub struct PasswordHash<'a> {
 }
 
 impl<'a> PasswordHash<'a> {
-    /// `None` if the text has another form.
+    /// Parses a `password_hash`. Returns `None` if it is malformed.
     pub fn parse(hash: &'a Secret) -> Option<Self> {
         let parts: Vec<&str> = str::from_utf8(hash.expose()).ok()?.split(':').collect();
         let [PASSWORD_SCHEME, count, salt, digest] = parts[..] else {
@@ -134,7 +136,7 @@ pub(super) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
             .and_then(|text| text.split_once(':'));
         parts.is_some_and(|(scheme, digest)| scheme == TOKEN_SCHEME && is_digest(digest))
     };
-    // The chart is validated without its files.
+    // Skip hashes in files that were not read. The Helm chart is validated without its secret files.
     let is_read = |key: &str| s.has(key) || s.reads_secret_files();
     if is_read("password_hash")
         && account
@@ -220,7 +222,7 @@ pub(super) fn warning(config: &Config) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// 256 bits as lower-case hexadecimal digits.
+/// Whether `text` is 256 bits in lower-case hexadecimal.
 fn is_digest(text: &str) -> bool {
     text.len() == 64
         && text

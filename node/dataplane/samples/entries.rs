@@ -1,4 +1,4 @@
-//! Tunnels and sessions for the tables of tests.
+//! Sample tunnel and session entries for forwarding tables in tests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use holdfast_dataplane::{Encapsulation, Magics, Pseudowire, SessionEntry, Sessio
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// Shards of the tables of tests.
+/// Number of shards in tests.
 pub const SHARDS: usize = 4;
 
 pub fn tunnel_id(id: u16) -> TunnelId {
@@ -66,7 +66,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
 /// The peer's Session ID of a [`pseudowire`].
 pub const PEER_ID: u32 = 0x7654_3210;
 
-/// A data format with a cookie of so many bytes, which are all `byte`.
+/// Returns an L2TPv3 data format whose cookie is `cookie` repetitions of `byte`.
 pub fn format(cookie: usize, byte: u8, sublayer: bool) -> Format {
     Format {
         cookie: Cookie::new(&vec![byte; cookie]).expect("a valid length"),
@@ -75,7 +75,7 @@ pub fn format(cookie: usize, byte: u8, sublayer: bool) -> Format {
     }
 }
 
-/// Turns a tunnel and its session into L2TPv3.
+/// Converts a tunnel and its session to L2TPv3.
 pub fn pseudowire(
     tunnel: &mut TunnelEntry,
     session: &mut SessionEntry,

@@ -1,11 +1,11 @@
-//! A filter, and packets for it to judge.
+//! A sample filter, and packets to match against it.
 
 use std::sync::Arc;
 
 use etherparse::PacketBuilder;
 use holdfast_dataplane::filter::{Answer, Filter};
 
-/// A filter `garden`.
+/// Builds a filter named `garden`.
 pub fn filter(rules: &[&str], answer: Answer) -> Arc<Filter> {
     let rules = rules.iter().map(|rule| rule.parse().expect("a rule")).collect();
     Arc::new(Filter::new("garden", rules, answer, Arc::default()))

@@ -1,11 +1,11 @@
-//! What the kernel makes of a joined packet.
+//! A model of the kernel's GSO, which splits a coalesced packet into segments.
 
 use holdfast_dataplane::checksum::{pseudo_header, sum};
 use holdfast_dataplane::offload::vnet::{Kind, VnetHeader};
 
 use super::packets::{FIN, PSH, fix};
 
-/// What `tcp_gso_segment`, `__udp_gso_segment` and `inet_gso_segment` of the kernel do.
+/// Segments a packet like the kernel's `tcp_gso_segment`, `__udp_gso_segment` and `inet_gso_segment`.
 pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
     if *header == VnetHeader::default() {
         return vec![whole.clone()];
@@ -48,7 +48,7 @@ pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
     payload.chunks(segment).enumerate().map(cut).collect()
 }
 
-/// The lengths and checksums that the kernel looks at and goes on from.
+/// Checks the lengths and checksums of a coalesced packet that the kernel relies on.
 fn check_whole(whole: &[u8], ip: usize, is_udp: bool) {
     let (protocol, addresses, length) = if ip == 40 {
         (whole[6], 8..40, usize::from(word(whole, 4)) + 40)

@@ -1,4 +1,4 @@
-//! A large packet as the kernel hands it over, and the packets for which it stands.
+//! Builds a GSO packet as the kernel delivers it, and the segments that it must be split into.
 
 use etherparse::{Ipv4Header, Ipv6Header, TcpHeader, UdpHeader, ip_number};
 use holdfast_dataplane::checksum;
@@ -12,14 +12,14 @@ const TO: [u8; 4] = [10, 0, 0, 1];
 const FROM6: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
 const TO6: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// A large packet, and what etherparse makes of the packets for which it stands.
+/// Parameters of a GSO packet. The expected segments are built independently, with etherparse.
 #[derive(Clone, Debug)]
 pub struct Flow {
     pub ipv6: bool,
     pub udp: bool,
-    /// Words of IPv4 options, or an IPv6 extension header if not 0.
+    /// Length of the IPv4 options in 32-bit words. For IPv6, any value but 0 adds an extension header.
     pub ip_options: usize,
-    /// Words of TCP options.
+    /// Length of the TCP options in 32-bit words.
     pub tcp_options: usize,
     pub identification: u16,
     pub sequence: u32,
@@ -55,7 +55,7 @@ impl Flow {
         if self.udp { ip_number::UDP } else { ip_number::TCP }
     }
 
-    /// One packet of the flow, its checksum complete.
+    /// Builds one packet of the flow, with a complete checksum.
     fn packet(&self, number: u16, sequence: u32, flags: u8, payload: &[u8]) -> Vec<u8> {
         let tcp = self.tcp(sequence, flags);
         let length = payload.len() + if self.udp { 8 } else { tcp.header_len() };
@@ -135,7 +135,7 @@ impl Flow {
         pieces.iter().enumerate().map(packet).collect()
     }
 
-    /// As the kernel gives it: the checksum is the sum of the pseudo-header.
+    /// Builds the GSO packet as the kernel delivers it: the checksum field holds only the pseudo-header sum.
     pub fn large(&self) -> (VnetHeader, Vec<u8>) {
         let mut packet = self.packet(0, self.sequence, self.flags, &self.payload);
         let transport = self.transport();

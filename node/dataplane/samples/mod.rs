@@ -1,6 +1,8 @@
-//! Tables and packets for the tests of this crate, of `common` and of `datapath`, which compile these files once more.
+//! Sample table entries and packets for the tests of this crate. The tests of other crates compile these
+//! files too.
 //!
-//! They are no crate, since the types of a crate under test are not those of the same crate as a dependency.
+//! They cannot be a crate of their own, because the types of a crate under test differ from the types of the
+//! same crate as a dependency.
 
 pub mod entries;
 pub mod filters;

@@ -1,11 +1,11 @@
-//! Packets of a few flows, with right checksums.
+//! Builds TCP and UDP test packets with valid checksums.
 
 use etherparse::{IpNumber, Ipv4Header, Ipv6Header, TcpHeader};
 
 use holdfast_dataplane::checksum::{add, pseudo_header, sum};
 use holdfast_dataplane::ip::{self, TCP, UDP};
 
-/// Flags of TCP, and where they are in its header.
+/// TCP flag bits, and the offset of the flags in the TCP header.
 pub const FIN: u8 = 0x01;
 pub const PSH: u8 = 0x08;
 pub const ACK: u8 = 0x10;
@@ -14,7 +14,7 @@ const TCP_FLAGS: usize = 13;
 pub const A: [u8; 4] = [10, 0, 0, 1];
 pub const B: [u8; 4] = [192, 0, 2, 9];
 
-/// A TCP segment over IPv4 with DF.
+/// Parameters of a TCP segment. The default is IPv4 with DF set.
 #[derive(Clone, Copy, Debug)]
 pub struct Tcp {
     pub v6: bool,
@@ -59,7 +59,7 @@ impl Tcp {
         packet
     }
 
-    /// `count` segments that follow one another.
+    /// Builds `count` consecutive segments.
     pub fn train(self, count: usize) -> Vec<Vec<u8>> {
         let segment = |at: usize| Self {
             sequence: self.sequence.wrapping_add((at * self.payload) as u32),
@@ -106,7 +106,7 @@ pub fn udp(v6: bool, port: u16, identification: u16, length: usize) -> Vec<u8> {
     packet
 }
 
-/// Computes all checksums of `packet` anew.
+/// Recomputes all checksums of `packet`.
 pub fn fix(packet: &mut [u8]) {
     let (ip, protocol, addresses) = if packet[0] >> 4 == 4 {
         let header = usize::from(packet[0] & 15) * 4;

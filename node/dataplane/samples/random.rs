@@ -1,4 +1,4 @@
-//! Packets of a few flows at random.
+//! Generates random packet sequences from a few flows, for property tests.
 
 use etherparse::IpFragOffset;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ use holdfast_dataplane::offload::coalesce::{Form, form};
 
 use super::packets::{ACK, FIN, PSH, Tcp, udp};
 
-/// One packet of a few flows that are close to one another, and what goes wrong with it.
+/// Describes one packet: which of a few similar flows it belongs to, and which anomalies it has.
 #[derive(Clone, Debug)]
 pub struct Step {
     flow: u8,
@@ -45,7 +45,8 @@ pub fn step() -> impl Strategy<Value = Step> {
     )
 }
 
-/// The packets of `steps`: flows 0 and 1 are TCP over IPv4, 2 over IPv6, 3 and 4 UDP over IPv4, 5 over IPv6.
+/// Builds the packets that `steps` describe. Flows 0 and 1 are TCP/IPv4, 2 is TCP/IPv6, 3 and 4 are UDP/IPv4,
+/// and 5 is UDP/IPv6.
 pub fn packets(steps: &[Step]) -> Vec<Vec<u8>> {
     let mut next = [(1u32, 0u16); 6];
     let mut packets = Vec::new();
@@ -88,8 +89,8 @@ pub fn packets(steps: &[Step]) -> Vec<Vec<u8>> {
     packets
 }
 
-/// Which flow a packet is of as far as order goes: version, protocol, addresses and ports. What has no ports in sight is
-/// kept in order with everything, which `in_order` looks at.
+/// Returns the flow key for ordering checks: IP version, protocol, addresses and ports. Returns `None` if the
+/// ports are not visible. Such a packet must stay in order with all flows; see `in_order`.
 pub fn flow(packet: &[u8]) -> Option<Vec<u8>> {
     match form(packet) {
         Form::Flow(layout) if layout.ip == 20 => Some([&[4, packet[9]], &packet[12..24]].concat()),
@@ -99,7 +100,7 @@ pub fn flow(packet: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// The packets that keep their order with those of `of`.
+/// Returns the packets of flow `of`, and all other packets that must stay in order with them.
 pub fn in_order(packets: &[Vec<u8>], of: &[u8]) -> Vec<Vec<u8>> {
     let belongs = |packet: &&Vec<u8>| flow(packet).is_none_or(|flow| flow == of);
     packets.iter().filter(belongs).cloned().collect()

@@ -1,13 +1,14 @@
 //! The Internet checksum (RFC 1071) and its incremental update (RFC 1624).
 
-/// Octets that one step of [`sum`] takes.
+/// Bytes that [`sum`] adds per loop iteration.
 const STEP: usize = 32;
 
-/// One's-complement sum of `data` as big-endian words, an odd last octet padded with zero. Not inverted.
+/// Returns the one's-complement sum of `data` as big-endian words, not inverted. An odd last byte is padded
+/// with zero.
 ///
-/// The words are added in the machine's own order and the octets of the sum swapped at the end, which comes to the same
-/// (RFC 1071 §2 (B)): so the compiler can add many at once. The accumulators are wide enough never to overflow; to look
-/// for it would take the adding of many at once away.
+/// The words are added in native byte order and the sum is swapped at the end. This is equivalent
+/// (RFC 1071 §2 (B)) and lets the compiler vectorize the loop. The accumulators are too wide to overflow, and
+/// an overflow check would prevent vectorization.
 pub fn sum(data: &[u8]) -> u32 {
     let mut accumulators = [0u64; STEP / 4];
     let mut steps = data.chunks_exact(STEP);
@@ -28,26 +29,26 @@ pub fn sum(data: &[u8]) -> u32 {
     u32::from(u16::from_be(fold(total) as u16))
 }
 
-/// The sum of two parts, the first of an even number of octets.
+/// Combines two partial sums. The first must cover an even number of bytes.
 pub fn add(first: u32, second: u32) -> u32 {
     fold(u64::from(first) + u64::from(second))
 }
 
-/// The sum of the pseudo-header of TCP and UDP (RFC 9293 §3.1, RFC 768, RFC 8200 §8.1). `addresses` are the source and the
-/// destination as the IP header has them; `length` octets are the TCP or UDP header and what is behind.
+/// Returns the sum of the TCP or UDP pseudo-header (RFC 9293 §3.1, RFC 768, RFC 8200 §8.1). `addresses` holds
+/// the source and destination as in the IP header. `length` covers the transport header and payload.
 pub fn pseudo_header(addresses: &[u8], protocol: u8, length: usize) -> u32 {
     add(sum(addresses), fold(u64::from(protocol) + length as u64))
 }
 
-/// The checksum of `data`, whose checksum field holds zero.
+/// Returns the checksum of `data`, whose checksum field must be zero.
 pub fn of(data: &[u8]) -> u16 {
     !(sum(data) as u16)
 }
 
-/// The checksum after the 16-bit value `old` became `new` (RFC 1624 equation 3).
+/// Returns the checksum after a 16-bit value has changed from `old` to `new` (RFC 1624 equation 3).
 ///
-/// `odd` tells that the value starts at an odd offset of the sum: one's-complement addition does not care which
-/// octet of a word comes first as long as both values are swapped.
+/// Set `odd` if the value starts at an odd offset in the checksummed data. Both values are then byte-swapped,
+/// which is valid because one's-complement addition is independent of byte order.
 pub fn update(checksum: u16, old: u16, new: u16, odd: bool) -> u16 {
     let (old, new) = if odd {
         (old.swap_bytes(), new.swap_bytes())
@@ -85,7 +86,7 @@ mod tests {
         assert_ne!(add(pseudo, sum(&packet[20..])), 0xffff);
     }
 
-    /// The sum by the letter, word for word.
+    /// Reference implementation that adds one word at a time.
     fn plainly(data: &[u8]) -> u32 {
         let word = |pair: &[u8]| u64::from(pair[0]) << 8 | pair.get(1).map_or(0, |low| u64::from(*low));
         fold(data.chunks(2).map(word).sum())
@@ -107,7 +108,7 @@ mod tests {
 
         #[test]
         fn update_equals_a_fresh_sum(mut data in prop::collection::vec(any::<u8>(), 4..80), at in 0usize..80, new: u16) {
-            data[0] = 0x45; // never all zero: the one case where the two forms of zero differ
+            data[0] = 0x45; // Avoid all-zero data, where +0 and -0 would differ.
             let at = 1 + at % (data.len() - 2);
             let before = of(&data);
             let old = u16::from_be_bytes([data[at], data[at + 1]]);

@@ -1,7 +1,8 @@
-//! Counters of the packet path: totals per shard and per session.
+//! Packet counters per shard and per session, and the session and tunnel state that threads share.
 //!
-//! Every counter has one writer, the shard it belongs to: it is loaded, added to and stored without a locked
-//! instruction. Only some drop counters of a session are shared. Readers on other threads add up the shards; a sum may be a few packets old but never decreases.
+//! Each counter is written only by its own shard, so an update is a plain load and store without a locked
+//! instruction. Only some per-session drop counters have several writers. Readers on other threads sum over
+//! the shards; a sum may be a few packets behind but never decreases.
 
 mod fast;
 mod shard;
@@ -25,31 +26,31 @@ use super::probe::{Meter, Plan};
 use super::rate::{Aggregates, Buckets, Direction};
 use super::sequence::SendSequence;
 
-/// How many drop reasons of a session, from the first, fit into a shard's cache line. All shards share one counter for
-/// each of the others.
+/// Number of leading drop reasons that a session counts in each shard's cache line. Each remaining reason has
+/// one counter that all shards share.
 const DROPS_IN_LINE: usize = DropReason::TooBig as usize + 1;
 
-/// Adds to a counter of which the caller is the only writer.
+/// Adds to a counter. The caller must be its only writer.
 fn add(counter: &AtomicU64, amount: u64) {
     counter.store(counter.load(Relaxed).wrapping_add(amount), Relaxed);
 }
 
-/// "Nothing was received yet" where a time is noted in milliseconds since boot.
+/// Timestamp value (milliseconds since boot) that means "nothing received yet".
 const NEVER: u64 = 0;
 
 fn since_boot(noted_ms: u64) -> Option<Duration> {
     (noted_ms != NEVER).then(|| Duration::from_millis(noted_ms))
 }
 
-/// Where shards count for one session. Each has a cache line of its own, so that they do not fight over it: its [`ledger::Counts`], then drops, two
-/// reasons a word, which stop at 2^32 - 1.
+/// The per-shard counters of one session. Each shard has its own cache line, to avoid false sharing. A cache
+/// line holds the [`ledger::Counts`], followed by 32-bit saturating drop counters, two per word.
 #[derive(Debug)]
 enum Lines {
     Own(Box<[CacheLine]>),
     InLedger(Account),
 }
 
-/// Words of such a line.
+/// Word offsets within a shard's cache line.
 const RECEIVED: usize = 0;
 const SENT: usize = 2;
 const DROPS: usize = 4;
@@ -70,84 +71,88 @@ impl Lines {
     }
 }
 
-/// The word that counts drops of a reason, and the bit at which they begin.
+/// Returns the word that holds the drop counter for `reason`, and the counter's bit offset in it.
 fn drops_in(line: &CacheLine, reason: usize) -> (&AtomicU64, usize) {
     (&line.0[DROPS + reason / 2], reason % 2 * 32)
 }
 
-/// Totals of one session since its forwarding entry was made. Octets are those of the IP packets, so that they do not
-/// depend on the encapsulation; PPP control frames are not counted. What the kernel refuses in the end (counted by the shard as
-/// `tun_refused`, `outer_too_big` or `send_failed`) is among them.
+/// Totals of one session since its forwarding entry was created. Bytes are counted at the IP layer, so they
+/// do not depend on the encapsulation. PPP control frames are not counted. Packets that the kernel later
+/// rejects are included; the shard counts those as `tun_refused`, `outer_too_big` or `send_failed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionTotals {
-    /// From the subscriber.
+    /// Packets from the subscriber.
     pub received_packets: u64,
-    /// From the subscriber.
+    /// Bytes from the subscriber.
     pub received_octets: u64,
-    /// To the subscriber.
+    /// Packets to the subscriber.
     pub sent_packets: u64,
-    /// To the subscriber.
+    /// Bytes to the subscriber.
     pub sent_octets: u64,
-    /// Drops by `DropReason as usize`, of the first [`DropReason::OF_SESSIONS`].
+    /// Drop counts for the first [`DropReason::OF_SESSIONS`] reasons, indexed by `DropReason as usize`.
     pub drops: [u64; DropReason::OF_SESSIONS],
 }
 
 impl SessionTotals {
-    /// How many packets of the session were dropped for `reason`.
+    /// Returns the number of the session's packets that were dropped for `reason`.
     pub fn dropped(&self, reason: DropReason) -> u64 {
         self.drops.get(reason as usize).copied().unwrap_or(0)
     }
 }
 
-// With the counts of its `Arc`, it fills a size class of the allocator. The next class is 64 bytes larger.
+// Together with the `Arc` reference counts, the struct fills an allocator size class. The next class is 64
+// bytes larger.
 const _: () = assert!(size_of::<SessionShared>() <= 448 - 2 * size_of::<usize>());
 
-/// Shared, to save each session an allocation.
+/// A shared empty list, which saves one allocation per session.
 static NO_NAME_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 
-/// The part of a session that its actor and all shards see: counters and the send sequence.
+/// Session state that the session's actor and all shards share, mainly counters and the send sequence number.
 ///
-/// In this order in memory: each packet from the subscriber looks at the first fields, which are side by side.
+/// The field order matters: every upstream packet accesses the first fields, so they are adjacent in memory.
 #[derive(Debug)]
 #[repr(C)]
 pub struct SessionShared {
     shards: Lines,
-    /// Written by the shard of the session's tunnel alone.
+    /// Written only by the shard that handles the session's tunnel.
     last_received_ms: AtomicU64,
-    /// See [`crate::TableUpdate::Onward`]: tunnel and session id in one, 0 for `None`.
+    /// The tunnel switching target, as packed tunnel and session IDs, or 0 for none. See
+    /// [`crate::TableUpdate::Onward`].
     onward: AtomicU32,
-    /// See [`crate::SessionEntry::mtu`]: kept here, where no packet looks.
+    /// The subscriber's MTU ([`crate::SessionEntry::mtu`]). It is stored here because it is not needed per
+    /// packet.
     takes: AtomicU16,
-    /// See [`SessionShared::set_line`].
+    /// Whether the session belongs to a site-to-site tunnel. See [`SessionShared::set_line`].
     is_line: AtomicBool,
-    /// See [`SessionShared::join`]. It saves other sessions a look at `buckets`.
+    /// Set by [`SessionShared::join`]. Lets sessions without aggregates skip the access to `buckets`.
     has_joined: AtomicBool,
-    /// Ours in the first half, the far end's in the second; 0.0.0.0 is none.
+    /// Link addresses of a site-to-site session: local in the high 32 bits, remote in the low. 0.0.0.0 means
+    /// none.
     ends: AtomicU64,
     /// Ns of the data messages that we send, if the session is sequenced.
     pub sequence: SendSequence,
-    /// What is left of the session's rates.
+    /// Token buckets of the session's rate limits.
     pub buckets: Buckets,
-    /// See [`crate::SessionEntry::interface_id`]: seldom asked for, so it has no room in each shard's table.
+    /// See [`crate::SessionEntry::interface_id`]. Rarely needed, so it is not copied into each shard's table.
     interface_id: AtomicU64,
-    /// See [`crate::SessionEntry::name_servers`]; the same.
+    /// See [`crate::SessionEntry::name_servers`]. Rarely needed, so it is not copied into each shard's table.
     name_servers: ArcSwap<Vec<IpAddr>>,
     fast: Mutex<Fast>,
-    /// Drops for the reasons that do not fit into the shards' lines. They stop at 2^32 - 1.
+    /// Saturating counters for the drop reasons that do not fit into the per-shard cache lines.
     more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_LINE],
     /// Loss, latency and traffic that have not been recorded yet.
     pub meter: Meter,
 }
 
 impl SessionShared {
-    /// For a session forwarded by `shards` shards, all of the node's. `sequence` holds the Ns that are committed for this node's use; see
-    /// [`SendSequence::new`].
+    /// Creates the state of a session on a node with `shards` shards. `sequence` holds the Ns values that are
+    /// committed for this node; see [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
         let lines = (0..shards).map(|_| CacheLine::default()).collect();
         Self::with(Lines::Own(lines), sequence)
     }
 
-    /// The same with counters that outlive the process.
+    /// Like [`Self::new`], but stores the counters in the ledger, where they outlive the process.
     pub fn in_ledger(account: Account, sequence: SendSequence) -> Self {
         Self::with(Lines::InLedger(account), sequence)
     }
@@ -171,7 +176,7 @@ impl SessionShared {
         }
     }
 
-    /// Loads into the CPU's cache what a probe and its reply need.
+    /// Prefetches the fields that a probe and its reply need into the CPU cache.
     #[inline]
     pub fn fetch_for_probe(&self) {
         black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
@@ -182,7 +187,8 @@ impl SessionShared {
         self.fast.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The fast path counts here from now on, from zero, and the session's rates go by the clocks there.
+    /// Registers the XDP map slots in which the fast path now counts this session's traffic, starting from
+    /// zero. The session's token buckets move into these slots.
     pub fn begin_fast(&self, pair: u32, slots: FastSlots) {
         if let Lines::InLedger(account) = &self.shards {
             account.begin_pair(pair);
@@ -192,7 +198,8 @@ impl SessionShared {
         self.fast().begin(slots);
     }
 
-    /// Nothing moves there any more, and the slots are another session's soon.
+    /// Takes the final counts and the token buckets out of slots that the XDP program no longer updates.
+    /// Another session can then reuse the slots.
     pub fn end_fast(&self, pair: u32, slots: FastSlots) {
         self.buckets.up.keep(&slots.directions[0].until);
         self.buckets.down.keep(&slots.directions[1].until);
@@ -203,7 +210,7 @@ impl SessionShared {
         }
     }
 
-    /// By which session all frames that come from this one leave.
+    /// Returns the session to which all frames from this session are switched, if any.
     pub fn onward(&self) -> Option<SessionIds> {
         let both = self.onward.load(Relaxed);
         Some((TunnelId::new((both >> 16) as u16)?, SessionId::new(both as u16)?))
@@ -216,19 +223,20 @@ impl SessionShared {
         self.onward.store(both, Relaxed);
     }
 
-    /// It is a line of our own, with these addresses of the link: ours, and that of the far end, which is no subscriber.
+    /// Marks the session as site-to-site, so its peer is not a subscriber. `ends` holds the local and the
+    /// remote link address.
     pub fn set_line(&self, ends: [Option<Ipv4Addr>; 2]) {
         let [own, far] = ends.map(|end| u64::from(u32::from(end.unwrap_or(Ipv4Addr::UNSPECIFIED))));
         self.ends.store(own << 32 | far, Relaxed);
         self.is_line.store(true, Relaxed);
     }
 
-    /// Whether it is one.
+    /// Returns whether this is a site-to-site session.
     pub fn is_line(&self) -> bool {
         self.is_line.load(Relaxed)
     }
 
-    /// Our address and the far end's, on a line of our own.
+    /// Returns the local and the remote link address of a site-to-site session.
     pub fn ends(&self) -> [Option<IpAddr>; 2] {
         if !self.is_line() {
             return [None; 2];
@@ -254,23 +262,24 @@ impl SessionShared {
     }
 
     pub fn set_name_servers(&self, servers: Arc<Vec<IpAddr>>) {
-        // A store has to synchronize with every thread.
+        // Avoid needless stores: each one has to synchronize with every thread.
         if *self.name_servers.load() != servers {
             self.name_servers.store(servers);
         }
     }
 
-    /// Whether the session was given this one.
+    /// Returns whether `address` is one of the DNS servers assigned to the session.
     pub fn has_name_server(&self, address: IpAddr) -> bool {
         self.name_servers.load().contains(&address)
     }
 
-    /// For how many shards it was made.
+    /// Returns the number of shards for which the session has counters.
     pub fn shards(&self) -> usize {
         self.shards.all().len()
     }
 
-    /// Must be called before the session gets limits with a membership.
+    /// Links the session to the aggregate rate limits. Must be called before the session gets limits that
+    /// make it a member of an aggregate.
     pub fn join(&self, aggregates: &Arc<Aggregates>) {
         self.buckets.join(aggregates);
         self.has_joined.store(true, Relaxed);
@@ -294,7 +303,7 @@ impl SessionShared {
         self.count_drops(shard, reason, 1);
     }
 
-    /// Ignores a reason that is not counted per session.
+    /// Counts dropped packets. Ignores reasons that are not counted per session.
     pub fn count_drops(&self, shard: usize, reason: DropReason, packets: u32) {
         let reason = reason as usize;
         if reason < DROPS_IN_LINE {
@@ -307,20 +316,22 @@ impl SessionShared {
         }
     }
 
-    /// A new millisecond alone is written: other shards read what shares the cache line with it for each packet.
+    /// Records the time of the last received packet. Writes at most once per millisecond, because other
+    /// shards read the same cache line for every packet.
     pub fn note_received(&self, now_ms: u64) {
         if self.last_received_ms.load(Relaxed) != now_ms {
             self.last_received_ms.store(now_ms, Relaxed);
         }
     }
 
-    /// When the last data message came from the LAC, PPP control included: time since boot, by the millisecond.
+    /// Returns when the last data message, including PPP control, arrived from the LAC. The result is time
+    /// since boot, with millisecond resolution.
     pub fn last_received(&self) -> Option<Duration> {
         since_boot(self.last_received_ms.load(Relaxed))
     }
 
-    /// Loads into the CPU's cache what [`Self::totals`] reads, for a few dozen sessions. The cache misses of one pass overlap,
-    /// whereas those of `totals` follow each other.
+    /// Prefetches the data that [`Self::totals`] reads, for a few dozen sessions. The cache misses overlap
+    /// here, whereas `totals` would incur them one after another.
     pub fn fetch_for_totals<'a>(sessions: impl Iterator<Item = &'a Self> + Clone) {
         for session in sessions.clone() {
             black_box((
@@ -337,7 +348,7 @@ impl SessionShared {
         black_box(slots.iter().fold(Counted::default(), Counted::plus));
     }
 
-    /// The totals over all shards now.
+    /// Returns the current totals over all shards and the fast path.
     pub fn totals(&self) -> SessionTotals {
         let Counted {
             counts: fast,
@@ -363,7 +374,7 @@ impl SessionShared {
     }
 }
 
-/// The part of a tunnel that its actor and its shard see.
+/// Tunnel state that the tunnel's actor and its shard share.
 #[derive(Debug)]
 pub struct TunnelShared {
     last_received_ms: AtomicU64,
@@ -388,8 +399,9 @@ impl Default for TunnelShared {
 }
 
 impl TunnelShared {
-    /// With IPsec in transport mode, the mark of the SA through which the peer was last heard. In routed mode, the IPsec
-    /// interface of the route to the peer. 0 if there is none.
+    /// Returns the tunnel's IPsec channel, or 0 if there is none. In transport mode, this is the mark of the
+    /// SA on which the peer's last packet arrived. In routed mode, it is the IPsec interface of the route to
+    /// the peer.
     pub fn channel(&self) -> u32 {
         self.channel.load(Relaxed)
     }
@@ -399,7 +411,7 @@ impl TunnelShared {
         self.channel.store(channel, Relaxed);
     }
 
-    /// How this node probes the tunnel's lines.
+    /// Returns how this node probes the subscriber lines in the tunnel.
     pub fn plan(&self) -> Plan {
         Plan::unpack(self.plan.load(Relaxed))
     }
@@ -409,17 +421,19 @@ impl TunnelShared {
         self.plan.store(plan.pack(), Relaxed);
     }
 
-    /// Whether an unanswered probe is the line's loss. Otherwise its reply may have been lost inside the cluster.
+    /// Returns whether an unanswered probe is recorded as loss on the subscriber's line. If not, the reply
+    /// may have been lost inside the cluster.
     pub fn counts_loss(&self, now: Duration) -> bool {
         (now.as_millis() as u64) < self.counts_loss_until_ms.load(Relaxed)
     }
 
-    /// Sets the time since boot at which [`Self::counts_loss`] ends.
+    /// Sets the time since boot until which [`Self::counts_loss`] returns true.
     pub fn count_loss_until(&self, end: Duration) {
         self.counts_loss_until_ms.store(end.as_millis() as u64, Relaxed);
     }
 
-    /// Whether we have dialled the peer and do not know yet from which port it answers.
+    /// Returns whether this is an outbound tunnel whose peer has not replied yet, so its source port is
+    /// unknown.
     pub fn awaits_answer(&self) -> bool {
         self.awaits_answer.load(Relaxed)
     }
@@ -433,17 +447,19 @@ impl TunnelShared {
         self.last_received_ms.store(now_ms, Relaxed);
     }
 
-    /// The largest IP packet, octets, that the way to the LAC takes from this node; [`UNLIMITED`] if that is not known.
+    /// Returns the path MTU from this node to the LAC in bytes, or [`UNLIMITED`] if it is unknown.
     pub fn path_mtu(&self) -> u16 {
         self.path_mtu.load(Relaxed)
     }
 
-    /// It takes so much now. The packet threads follow with [`crate::TableUpdate::Path`]. Gives what it was.
+    /// Sets the path MTU and returns the previous value. The packet threads apply it when they receive
+    /// [`crate::TableUpdate::Path`].
     pub fn set_path_mtu(&self, octets: u16) -> u16 {
         self.path_mtu.swap(octets, Relaxed)
     }
 
-    /// When the last datagram came from the tunnel's peer: time since boot, by the millisecond.
+    /// Returns when the last datagram arrived from the tunnel's peer. The result is time since boot, with
+    /// millisecond resolution.
     pub fn last_received(&self) -> Option<Duration> {
         since_boot(self.last_received_ms.load(Relaxed))
     }
@@ -460,7 +476,7 @@ mod tests {
         shared.count_received(1, 50);
         shared.count_sent(1, 40);
         shared.count_drop(0, DropReason::SourceAddress);
-        shared.count_drop(0, DropReason::Spoof); // not a reason of sessions: ignored
+        shared.count_drop(0, DropReason::Spoof); // Not counted per session, so ignored.
         shared.note_received(77);
         let totals = shared.totals();
         assert_eq!((totals.received_packets, totals.received_octets), (2, 150));

@@ -1,7 +1,9 @@
-//! To the subscriber: route, clamp, judge the size, encapsulate (RFC 2661 §3.1, §5.4; RFC 1661 §2).
+//! Downstream packet processing: route lookup, MSS clamping, MTU check and encapsulation
+//! (RFC 2661 §3.1, §5.4; RFC 1661 §2).
 //!
-//! The packet stands in a buffer with [`HEADROOM`] octets before it, into which the headers are written: nothing is
-//! copied. The PPP frame has a protocol of two octets, and in L2TPv2 `FF 03`, whatever was negotiated. Every receiver takes that.
+//! The packet's buffer has [`HEADROOM`] free bytes at the front for the headers, so nothing is copied.
+//! Regardless of what was negotiated, the PPP frame has a two-octet Protocol field, and in L2TPv2 also
+//! `FF 03`. Every receiver accepts this format.
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 
@@ -19,51 +21,53 @@ use super::sequence::Drawn;
 use super::table::{ForwardingTable, Session};
 use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, Policy};
 
-/// Octets of Address, Control and Protocol in front of a packet.
+/// Length of the PPP Address, Control and Protocol fields.
 const PPP_HEADER: usize = 4;
 
-/// Octets to leave free in front of a packet.
+/// Bytes to reserve for headers in front of a packet.
 pub const HEADROOM: usize = HEADER_MAX + PPP_HEADER + mppe::OVERHEAD as usize;
 
-/// Octets in front of a packet in an L2TPv2 data message without a number.
+/// Length of the L2TP and PPP headers of an L2TPv2 data message without sequence numbers.
 pub const DATA_LEAD: usize = DATA_HEADER + PPP_HEADER;
 
-/// How a packet for a subscriber leaves.
+/// The action to take for a downstream packet.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Downlink {
-    /// As it is.
+    /// Send the packet in one piece.
     Send(View),
-    /// In IPv4 fragments of at most `mtu` octets.
+    /// Split the packet into IPv4 fragments of at most `mtu` bytes.
     Fragment {
         /// The packet's header.
         view: View,
-        /// The session's MTU, octets.
+        /// The session's MTU in bytes.
         mtu: u16,
     },
-    /// Not at all, and its sender is to be told the `mtu` (S-101).
+    /// Drop the packet, and report `mtu` to its sender in an ICMP error (S-101).
     TooBig {
         /// The packet's header.
         view: View,
-        /// The session's MTU, octets.
+        /// The session's MTU in bytes.
         mtu: u16,
     },
-    /// Not at all.
+    /// Drop the packet.
     Drop(DropReason),
 }
 
-/// Whether another node must send the packets of `session`, because that node has its sequence numbers or its MPPE keys.
+/// Returns whether another node must send the packets of `session`, because that node holds the sequence
+/// numbers or MPPE keys.
 pub fn is_anchored_elsewhere(table: &ForwardingTable, session: &Session) -> bool {
     (session.sequencing && !session.shared.sequence.is_here())
         || (session.encrypted && !table.is_anchor(session))
 }
 
-/// Whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
+/// Returns whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
 pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
     let ipsec = table.ipsec();
     ipsec.is_in_use() && ipsec.egress(table.tunnel_of(session), Payload::Data).is_none()
 }
 
-/// Which other shard of this node must send the packets of `session`: that of its tunnel, if the session is anchored.
+/// Returns the shard of the session's tunnel, which must send the packets of an anchored session. Returns
+/// `None` if the current shard may send them.
 pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy) -> Option<usize> {
     if !session.is_anchored() {
         return None;
@@ -72,13 +76,14 @@ pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy)
     (shard != policy.shard).then_some(shard)
 }
 
-/// The index of the session to which the packet from the TUN goes, and its header.
+/// Looks up the destination session of a packet from the TUN device. Returns the session's index and the
+/// parsed header.
 ///
 /// # Errors
 /// The reason to drop the packet.
 pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), DropReason> {
     let view = View::parse(packet)?;
-    // A LAC whose address is routed to the subscribers: our own datagrams would come back for ever (S-100).
+    // If a LAC's address is routed into the TUN device, our own L2TP datagrams would loop forever (S-100).
     let is_l2tp = || {
         view.protocol == IP_PROTOCOL
             || view
@@ -88,7 +93,8 @@ pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), Drop
     if table.is_endpoint(view.source) && is_l2tp() {
         return Err(DropReason::Recursion);
     }
-    // Subscribers share one interface, so the kernel takes them for neighbours who could reach each other without it.
+    // All subscribers share one interface, so the kernel wrongly assumes that they can reach each other
+    // directly and sends ICMP Redirects.
     if icmp::is_redirect(packet, &view) {
         return Err(DropReason::Guard);
     }
@@ -96,10 +102,11 @@ pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), Drop
     Ok((session, view))
 }
 
-/// Whether the filters of the session let `packets` from the core pass, which are like `packet` but for what they carry.
+/// Applies the session's filters to `packets` downstream packets that differ from `packet` only in their
+/// payload.
 ///
 /// # Errors
-/// The reason to drop them.
+/// The reason to drop the packets.
 pub fn pass_filters(
     table: &ForwardingTable,
     session: u32,
@@ -114,7 +121,8 @@ pub fn pass_filters(
     judged.map_err(|_| DropReason::Filter)
 }
 
-/// Judges a packet for `session` and clamps the MSS of a TCP SYN in place. Drops are counted for the session.
+/// Decides whether to send, fragment or drop a packet for `session`, and clamps the MSS of a TCP SYN in
+/// place. Counts drops for the session.
 pub fn judge(session: &Session, policy: &Policy, packet: &mut [u8], view: View) -> Downlink {
     if !session.open {
         session.shared.count_drop(policy.shard, DropReason::NotOpen);
@@ -132,8 +140,8 @@ pub fn judge(session: &Session, policy: &Policy, packet: &mut [u8], view: View) 
     }
 }
 
-/// Whether packets of at most `length` octets for `session` leave as they are, without a number and in clear text: then nobody need judge
-/// each by itself.
+/// Returns whether packets of up to `length` bytes can be sent unfragmented, unsequenced and unencrypted. The
+/// caller can then skip the per-packet checks.
 pub fn is_plain(session: &Session, length: usize) -> bool {
     session.open && !session.is_anchored() && length <= usize::from(session.mtu)
 }
@@ -145,7 +153,7 @@ pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &View) {
     }
 }
 
-/// What stands in front of each packet for a session that has no numbers.
+/// Builds the L2TP and PPP headers that precede every packet of an unsequenced session.
 pub fn lead<'a>(
     table: &ForwardingTable,
     session: &Session,
@@ -156,7 +164,7 @@ pub fn lead<'a>(
     &buffer[start..]
 }
 
-/// The packet in an L2TPv2 datagram that was written here; `None` if it carries none.
+/// Returns the IP packet in an L2TPv2 datagram that this module built, or `None` if it carries none.
 pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
     let header::Header::Data { frame, .. } = header::parse(datagram).ok()? else {
         return None;
@@ -164,7 +172,7 @@ pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
     packet_of(&datagram[frame])
 }
 
-/// The IP packet in a PPP frame that was written here; `None` if it carries none.
+/// Returns the IP packet in a PPP frame that this module built, or `None` if it carries none.
 pub fn packet_of(frame: &[u8]) -> Option<&[u8]> {
     let (head, packet) = frame.split_first_chunk::<PPP_HEADER>()?;
     let protocol = u16::from_be_bytes([head[2], head[3]]);
@@ -175,7 +183,7 @@ const fn protocol(ipv4: bool) -> u16 {
     if ipv4 { PPP_IPV4 } else { PPP_IPV6 }
 }
 
-/// Writes PPP and L2TP headers right before `at`; returns where they begin.
+/// Writes the PPP and L2TP headers directly before offset `at`, and returns their start offset.
 fn write_lead(
     table: &ForwardingTable,
     session: &Session,
@@ -190,20 +198,23 @@ fn write_lead(
     table.encapsulation(session).write(buffer, frame_at, ns)
 }
 
-/// Where an encapsulated packet begins in its buffer, and whether the next block of Ns is to be asked for.
+/// The start of an encapsulated packet in its buffer, and whether the caller must request the next block of
+/// Ns values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encapsulated {
-    /// The first octet of the L2TP header.
+    /// Offset of the L2TP header.
     pub start: usize,
     /// See [`Drawn::ask`].
     pub ask: Option<u64>,
 }
 
-/// Writes PPP and L2TP headers in front of the IP packet of `length` octets at `buffer[at..]` and counts it. Before it are
-/// [`HEADROOM`] octets, or at least its [`crate::Encapsulation::lead`].
+/// Writes the PPP and L2TP headers in front of the IP packet of `length` bytes at `buffer[at..]`, and counts
+/// the packet. The packet needs [`HEADROOM`] free bytes before it, or at least
+/// [`crate::Encapsulation::lead`].
 ///
 /// # Errors
-/// No number is left; what to ask for, if it was not asked for yet.
+/// The reserved sequence numbers are used up. The error holds the request for the next block, unless it was
+/// already made.
 pub fn encapsulate(
     table: &ForwardingTable,
     session: &Session,
@@ -223,8 +234,8 @@ pub fn encapsulate(
     Ok(Encapsulated { start, ask })
 }
 
-/// Encrypts the IP packet of `length` bytes behind the [`HEADROOM`] of `buffer`, writes all headers in front of it, and counts
-/// it. Returns where the datagram begins, or `None` if this thread has no key for it.
+/// Encrypts the IP packet of `length` bytes that follows the [`HEADROOM`] in `buffer`, prepends all headers,
+/// and counts the packet. Returns the datagram's start offset, or `None` if this thread has no key.
 pub fn encapsulate_encrypted(
     table: &mut ForwardingTable,
     index: u32,
@@ -251,10 +262,11 @@ pub fn encapsulate_encrypted(
     Some(write_lead(table, session, buffer, at, PPP_MPPE, ns))
 }
 
-/// The Ns for the next data message of a sequenced session, and what to ask for.
+/// Takes the Ns for the next data message of a sequenced session. Also returns the request for the next
+/// block, if one is due.
 ///
 /// # Errors
-/// As [`encapsulate`].
+/// See [`encapsulate`].
 pub fn number(shared: &SessionShared, shard: usize) -> Result<(Option<u32>, Option<u64>), Option<u64>> {
     let Drawn { ns, ask } = shared.sequence.draw();
     if ns.is_none() {
@@ -313,7 +325,7 @@ mod tests {
         }
     }
 
-    /// A packet of `length` octets to 10.0.0.1.
+    /// Builds a packet of `length` bytes to 10.0.0.1.
     fn packet(source: [u8; 4], source_port: u16, length: usize) -> Vec<u8> {
         let mut packet = Vec::new();
         PacketBuilder::ipv4(source, [10, 0, 0, 1], 64)

@@ -8,7 +8,7 @@ macro_rules! drop_reasons {
         pub enum DropReason { $($(#[$doc])* $name,)* }
 
         impl DropReason {
-            /// All of them, in order of their index.
+            /// All reasons, in index order.
             pub const ALL: &'static [DropReason] = &[$(DropReason::$name,)*];
 
             /// The name that metrics and logs use.
@@ -26,48 +26,51 @@ drop_reasons! {
     SequenceOld = "sequence_old",
     /// No Ns although the session requires it (S-96).
     SequenceMissing = "sequence_missing",
-    /// All committed Ns of the session are used up, or another node has just begun to give them.
+    /// The session's committed Ns values are used up, or another node has just taken over its sequencing.
     SequenceExhausted = "sequence_exhausted",
     /// Not a well-formed IPv4 or IPv6 packet.
     MalformedIp = "malformed_ip",
     /// The source address does not belong to the session (S-99).
     SourceAddress = "source_address",
-    /// L2TP through L2TP: to or from a tunnel endpoint of ours, inside a session (S-100).
+    /// L2TP inside L2TP: a packet in a session is to or from a local tunnel endpoint (S-100).
     Recursion = "recursion",
-    /// Larger than the session's MTU and not to be fragmented (S-101).
+    /// The packet exceeds the session's MTU and must not be fragmented (S-101).
     TooBig = "too_big",
 
-    /// A subscriber that plays the router or the DHCPv6 server (S-139), or a Redirect for one: there is no other way than ours.
+    /// A subscriber acts as a router or DHCPv6 server (S-139). Also an ICMP Redirect to a subscriber, whose
+    /// only gateway is the LNS.
     Guard = "ipv6_guard",
-    /// IPv6 for the link alone, or for a group, and nothing that is answered there; or to the prefixes of the session that sends it,
-    /// which would come back for ever. Despite the name, also IPv4 broadcast and multicast.
+    /// Link-local or multicast IPv6 that the LNS does not answer, or a packet to the sending session's own
+    /// prefixes, which would loop. Despite the name, also IPv4 broadcast and multicast.
     LinkScope = "ipv6_link_scope",
-    /// From a subscriber to this host, another member, a router beside one, a LAC, or a network of `[protect]`.
+    /// From a subscriber to this host, another member, a member's adjacent router, a LAC, or a network in
+    /// `[protect]`.
     Protected = "protected",
-    /// A filter of the session denies it.
+    /// Denied by a filter of the session.
     Filter = "filter",
-    /// From a subscriber, denied by a filter and not answered: too many others were in this second.
+    /// A filter denied an upstream packet, and the reply was suppressed by the per-second limit.
     FilterAnswerRate = "filter_answer_rate",
-    /// From a subscriber, beyond the session's rate limit.
+    /// Exceeds the session's upstream rate limit.
     RateUp = "rate_up",
-    /// For a subscriber, beyond the session's rate limit.
+    /// Exceeds the session's downstream rate limit.
     RateDown = "rate_down",
-    /// It had to wait for a rate limit, but the shard's queues were short of room, or it is too long for them.
+    /// The packet had to be queued for shaping, but the shard's queue memory was full or the packet is too
+    /// long for it.
     RateFull = "rate_full",
-    /// A data message without a whole PPP protocol field, or with nothing behind it (S-92).
+    /// A data message with a truncated PPP Protocol field or an empty payload (S-92).
     EmptyPpp = "empty_ppp",
     /// The node forwards no user data: it has no TUN device.
     NoTun = "no_tun",
-    /// Of an anchored session whose owner is dead or not known yet.
+    /// The owner of the anchored session is down or not known yet.
     NoOwner = "no_owner",
-    /// Of an anchored session: there was no room on the way to its owner, or no connection to it.
+    /// The queue to the owner of the anchored session was full, or there is no connection to the owner.
     PassFull = "pass_full",
-    /// Marked as congested on its way from the LAC while its sender cannot hear of it (RFC 6040 §4.2): the router that had to mark it would
-    /// have dropped it.
+    /// The outer header has an ECN congestion mark, but the inner packet is not ECN-capable (RFC 6040 §4.2).
+    /// The congested router would have dropped such a packet.
     Congestion = "congestion",
     /// An IP packet in clear text, in a session that has negotiated MPPE.
     Unencrypted = "mppe_unencrypted",
-    /// An MPPE packet for which no key was found: it is forged or damaged, or the search has to wait.
+    /// No key was found for an MPPE packet: it is forged or corrupt, or the key search was deferred.
     Undecryptable = "mppe_undecryptable",
     /// For a subscriber with MPPE: the session table did not reserve further keys in time.
     NoKey = "mppe_no_key",
@@ -79,20 +82,21 @@ drop_reasons! {
     CircuitDown = "circuit_down",
     /// An Ethernet frame without a header or a valid source address, or without the tag that its pseudowire carries.
     MalformedFrame = "ethernet_malformed",
-    /// An Ethernet frame for the switch itself, such as a BPDU.
+    /// An Ethernet link control frame, such as a BPDU.
     LinkControl = "ethernet_link_control",
     /// A broadcast or multicast frame beyond the pseudowire's `broadcast_rate`.
     BroadcastRate = "ethernet_broadcast_rate",
-    /// For a trunk that the owner cannot use, or may not use yet, or not without a lease.
+    /// The owner cannot use the trunk, may not use it yet, or has no lease.
     TrunkDown = "trunk_down",
-    /// This node may not forward: it has not followed the cluster for the isolation limit, or not yet.
+    /// This node may not forward: it has been out of sync with the cluster beyond the isolation limit, or has
+    /// not synchronized yet.
     Isolated = "isolated",
 
-    /// The TUN device did not take the packet.
+    /// The TUN device rejected the packet.
     TunRefused = "tun_refused",
     /// A frame that exceeds the MTU of its trunk.
     TrunkTooBig = "trunk_too_big",
-    /// The trunk did not take a frame, or its socket had no room for one.
+    /// The trunk rejected a frame, or its socket buffer was full.
     TrunkFull = "trunk_full",
     /// The trunk's NIC has merged frames in a way that cannot be undone.
     TrunkOffload = "trunk_offload",
@@ -100,7 +104,7 @@ drop_reasons! {
     Runt = "runt",
     /// Not L2TP version 2 or 3 (S-2), or not the version of its tunnel (V-06).
     Version = "version",
-    /// A control message whose flag bits are not those of one (S-3).
+    /// A control message with invalid flag bits (S-3).
     Flags = "flags",
     /// Length field beyond the datagram or shorter than the header (S-4).
     Length = "length",
@@ -114,36 +118,37 @@ drop_reasons! {
     UnknownSession = "unknown_session",
     /// From another address or port than the tunnel's peer (S-8).
     Spoof = "spoof",
-    /// A packet for the subscribers whose destination no session has.
+    /// No session has the destination address of a downstream packet.
     NoRoute = "no_route",
-    /// The control side was slower than the messages for it.
+    /// The queue to the control plane was full.
     InboundFull = "inbound_full",
-    /// A message with tunnel id 0 while half of the control side's queue was taken: established tunnels have the rest.
+    /// A message with tunnel ID 0 arrived while the queue to the control plane was half full. The other half
+    /// is reserved for established tunnels.
     SetupFull = "setup_full",
-    /// The shard to which a datagram was to be handed over was slower than we.
+    /// The queue to the shard that handles the datagram's tunnel was full.
     HandOverFull = "hand_over_full",
     /// Passed here by another node although the session is not anchored here: ownership has just moved.
     PassAstray = "pass_astray",
     /// A datagram with passed packets that no connected member authenticated, or that is replayed or late.
     PassRefused = "pass_refused",
-    /// An LCP Echo-Request beyond those that a shard answers in one second.
+    /// An LCP Echo-Request above the shard's per-second limit.
     EchoRate = "echo_rate",
     /// A reply to a probe that is late, repeated or forged.
     StrayProbeReply = "stray_probe_reply",
-    /// It had waited in a socket, the TUN device or a mailbox while its packet thread stalled.
+    /// The packet was queued in a socket, the TUN device or a mailbox while its packet thread stalled.
     Backlog = "backlog",
-    /// A PPP frame whose deadline had passed when its turn to be sent came.
+    /// A PPP frame whose deadline expired before it could be sent.
     Stale = "stale",
-    /// No socket of ours has the address family of the peer.
+    /// No local socket has the peer's address family.
     NoSocket = "no_socket",
     /// A control or PPP message longer than `MAX_DATAGRAM` octets.
     Oversize = "oversize",
-    /// A datagram larger than the MTU of the interface it leaves by: the sessions' MTU is set too high for it.
+    /// A datagram exceeds the MTU of the egress interface, because the session MTU is configured too high.
     OuterTooBig = "outer_too_big",
-    /// The kernel did not take a datagram.
+    /// The kernel rejected a datagram for sending.
     SendFailed = "send_failed",
-    /// The kernel had no room for it in a socket of ours: this thread was slower than the LACs. The kernel counts a large
-    /// message of many datagrams once, and tells with the next message that arrives.
+    /// A socket's receive buffer overflowed because this thread could not keep up. The kernel counts a GRO
+    /// message of many datagrams as one drop, and reports drops with the next received message.
     SocketFull = "socket_full",
     /// A datagram that had to be encrypted, while this node had no IPsec SA or no IPsec route for its tunnel.
     NoIpsec = "no_ipsec",
@@ -152,7 +157,7 @@ drop_reasons! {
 }
 
 impl DropReason {
-    /// How many reasons, from the first, are counted per session too.
+    /// Number of leading reasons that are also counted per session.
     pub const OF_SESSIONS: usize = DropReason::Isolated as usize + 1;
 }
 

@@ -13,7 +13,7 @@ use super::checksum;
 use super::ethernet::frame;
 use super::ip::View;
 
-/// The two bits in a TOS or Traffic Class octet.
+/// Mask of the ECN bits in the TOS or Traffic Class octet.
 pub const ECN: u8 = 3;
 
 const NOT_ECT: u8 = 0;
@@ -22,18 +22,19 @@ const ECT_0: u8 = 2;
 /// Congestion Experienced.
 pub const CE: u8 = 3;
 
-/// Where the bits stand in the second octet of an IPv6 header.
+/// Position of the ECN bits in the second octet of an IPv6 header.
 const V6_SHIFT: u32 = 4;
-/// Where IPv4 has the checksum of its header.
+/// Position of the header checksum in an IPv4 header.
 const V4_CHECKSUM: std::ops::Range<usize> = 10..12;
 
-/// Marks a well-formed packet with CE. `false`: it is not ECN-capable, and must be dropped instead.
+/// Marks a well-formed packet with CE. Returns `false` if the packet is not ECN-capable and must be dropped
+/// instead.
 #[must_use]
 pub fn mark(packet: &mut [u8]) -> bool {
     carry(packet, CE)
 }
 
-/// As [`mark`], for the IP packet in a PPP frame. Any other frame must be dropped.
+/// Like [`mark`], for the IP packet in a PPP frame. Returns `false` for any other frame.
 #[must_use]
 pub fn mark_ppp(frame: &mut [u8]) -> bool {
     match frame {
@@ -45,7 +46,7 @@ pub fn mark_ppp(frame: &mut [u8]) -> bool {
     }
 }
 
-/// The same for an Ethernet frame, with any number of VLAN tags.
+/// Like [`mark`], for the IP packet in an Ethernet frame with any number of VLAN tags.
 #[must_use]
 pub fn mark_ethernet(frame: &mut [u8]) -> bool {
     let at = frame::payload_start(frame);
@@ -57,8 +58,8 @@ pub fn mark_ethernet(frame: &mut [u8]) -> bool {
     }
 }
 
-/// Carries the outer field over to a well-formed packet. `false`: the packet is to be dropped, as the router would have done that had to
-/// mark it.
+/// Propagates the outer ECN field to a well-formed inner packet. Returns `false` if the packet must be
+/// dropped: it is not ECN-capable, so the congested router would have dropped it.
 #[must_use]
 pub fn carry(packet: &mut [u8], outer: u8) -> bool {
     let ipv4 = packet[0] >> 4 == 4;
@@ -87,7 +88,8 @@ mod tests {
 
     use super::*;
 
-    /// By what is inside and outside: Not-ECT, ECT(1), ECT(0), CE; `None` is dropped.
+    /// Expected results, indexed by inner and outer field in the order Not-ECT, ECT(1), ECT(0), CE. `None`
+    /// means dropped.
     const EXPECTED: [[Option<u8>; 4]; 4] = [
         [Some(NOT_ECT), Some(NOT_ECT), Some(NOT_ECT), None],
         [Some(ECT_1), Some(ECT_1), Some(ECT_1), Some(CE)],

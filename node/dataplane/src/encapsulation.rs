@@ -1,4 +1,4 @@
-//! The L2TP header in front of the PPP frames that go to a peer, in either version.
+//! Writes the L2TPv2 or L2TPv3 data header in front of outgoing PPP frames.
 
 use std::net::SocketAddr;
 
@@ -9,30 +9,30 @@ use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
 use super::path::{self, PPP_HEADER};
 use super::uplink::ADDRESS_CONTROL;
 
-/// Bytes of the longest header.
+/// Maximum header length in bytes.
 pub const HEADER_MAX: usize = v3::DATA_HEADER_MAX;
 
-/// How the peer knows a session.
+/// The L2TP version of a session, and the IDs that the peer has assigned to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encapsulation {
-    /// By its tunnel ID and session ID.
+    /// L2TPv2, with the peer's tunnel ID and session ID.
     V2(TunnelId, SessionId),
-    /// By its Session ID, and perhaps a cookie.
+    /// L2TPv3, with the peer's Session ID and an optional cookie.
     V3(Pseudowire),
 }
 
-/// What forwarding needs to know about an L2TPv3 session.
+/// Forwarding parameters of an L2TPv3 session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pseudowire {
     /// The peer's Session ID.
     pub peer_id: u32,
-    /// That of its tunnel.
+    /// The transport of the session's tunnel.
     pub transport: Transport,
     /// The format of the data messages to the peer.
     pub send: Format,
-    /// The format of those from the peer.
+    /// The format of the data messages from the peer.
     pub receive: Format,
-    /// Whether the peer's circuit takes frames.
+    /// Whether the peer's circuit is up and accepts frames.
     pub is_active: bool,
 }
 
@@ -42,7 +42,7 @@ impl Encapsulation {
         !matches!(self, Self::V3(wire) if !wire.is_active)
     }
 
-    /// Bytes in front of an IP packet, from the L2TP header on.
+    /// Returns the combined length of the L2TP and PPP headers.
     pub fn lead(&self, sequenced: bool) -> usize {
         match self {
             Self::V2(..) if sequenced => SEQUENCED_DATA_HEADER + PPP_HEADER,
@@ -51,15 +51,16 @@ impl Encapsulation {
         }
     }
 
-    /// The same from the outer IP header on.
+    /// Returns the length of all headers before the inner packet, including the outer IP header.
     pub fn overhead(&self, peer: &SocketAddr, sequenced: bool) -> u16 {
         (path::outer_headers(peer) + self.lead(sequenced)) as u16
     }
 
-    /// Writes the header in front of the PPP frame in `buffer[frame_at..]`, and returns where it begins. `buffer` must have
-    /// room for it: [`HEADER_MAX`] bytes are always enough.
+    /// Writes the header in front of the PPP frame in `buffer[frame_at..]`, and returns its start offset.
+    /// `buffer` must have enough headroom; [`HEADER_MAX`] bytes always suffice.
     ///
-    /// In version 3, the header replaces the Address and Control fields, because peers expect the frame without them.
+    /// In version 3, the header replaces the Address and Control fields, because peers expect the frame
+    /// without them.
     #[inline]
     pub fn write(&self, buffer: &mut [u8], frame_at: usize, sequence: Option<u32>) -> usize {
         match self {
@@ -89,7 +90,8 @@ impl Encapsulation {
         }
     }
 
-    /// As [`Self::write`], for a frame that keeps the link alive. Only version 2 can mark it (RFC 2661 §3.1).
+    /// Like [`Self::write`], but sets the Priority bit for a keepalive frame. Only version 2 has that bit
+    /// (RFC 2661 §3.1).
     pub fn write_urgent(&self, buffer: &mut [u8], frame_at: usize, sequence: Option<u32>) -> usize {
         let start = self.write(buffer, frame_at, sequence);
         if matches!(self, Self::V2(..)) {

@@ -1,11 +1,12 @@
-//! The addresses and ports at which this node is a tunnel endpoint, for the check against recursion (S-100).
+//! Tracks the local tunnel endpoint addresses and ports, to detect L2TP inside L2TP (S-100).
 
 use std::net::{IpAddr, SocketAddr};
 
-/// See the module.
+/// The local addresses and ports that tunnels use.
 #[derive(Debug, Default)]
 pub(crate) struct Endpoints {
-    /// With how many tunnels (or sockets) use each. A node has few addresses, so a scan is quick.
+    /// Each address with the number of tunnels or sockets that use it. A node has few addresses, so a linear
+    /// scan is fast.
     addresses: Vec<(IpAddr, u32)>,
     ports: Vec<u16>,
 }

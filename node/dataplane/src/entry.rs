@@ -1,4 +1,4 @@
-//! What the control side tells the forwarding tables.
+//! Entries and updates that the control plane sends to the forwarding tables.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -19,31 +19,31 @@ use super::rate::Limits;
 /// A tunnel that may exchange datagrams with its peer.
 #[derive(Clone, Debug)]
 pub struct TunnelEntry {
-    /// Our id.
+    /// The local tunnel ID.
     pub tunnel: TunnelId,
     /// The LAC's address and port; datagrams from anywhere else are dropped (S-8).
     pub peer: SocketAddr,
-    /// The address and port to which the LAC sends and from which we answer. `None`: the first socket of the peer's
-    /// family, and the kernel picks the address.
+    /// The local address and port of the tunnel. With `None`, the first socket of the peer's address family
+    /// is used and the kernel picks the address.
     pub local: Option<SocketAddr>,
-    /// Whether it uses L2TPv3.
+    /// Whether the tunnel uses L2TPv3.
     pub is_v3: bool,
     /// The IPsec mode in which the tunnel was opened.
     pub ipsec: Option<Mode>,
-    /// This side has opened the tunnel, so the IPsec rules for LACs do not apply to it.
+    /// Whether this is an outbound tunnel. The IPsec rules for LACs do not apply to those.
     pub is_dialled: bool,
-    /// Where the shard notes when it last heard from the peer, and finds what the way to it takes.
+    /// State shared with the actor, such as the last receive time and the path MTU.
     pub shared: Arc<TunnelShared>,
 }
 
-/// A prefix behind a subscriber.
+/// A prefix routed to a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRoute {
-    /// Which.
+    /// The prefix.
     pub net: IpNet,
-    /// Of sessions with the same prefix the lowest has it.
+    /// If several sessions have the same prefix, the lowest metric wins.
     pub metric: u32,
-    /// Of those with the same metric the one that opened last, by the table's clock.
+    /// When the session opened, by the session table's clock. Among equal metrics, the newest session wins.
     pub opened_ms: u64,
 }
 
@@ -65,77 +65,79 @@ impl std::str::FromStr for SessionRoute {
     }
 }
 
-/// A session of a tunnel that was announced before.
+/// The forwarding entry of a session. Its tunnel must already be in the table.
 #[derive(Clone, Debug)]
 pub struct SessionEntry {
-    /// Our id of the tunnel.
+    /// The local tunnel ID.
     pub tunnel: TunnelId,
-    /// Our id of the session.
+    /// The local session ID.
     pub session: SessionId,
-    /// How the LAC knows the session.
+    /// The L2TP version and the LAC's IDs for the session.
     pub encapsulation: Encapsulation,
     /// Whether user data may pass. Before that only PPP control frames do (S-91).
     pub open: bool,
-    /// Whether IPv6 may pass: IPV6CP is open. IPv4 may pass where there is an address.
+    /// Whether IPV6CP is open, which allows IPv6 traffic. IPv4 is allowed if the session has an address.
     pub ipv6: bool,
-    /// Ours on the IPv6 link: fe80::/64 and this is the gateway's address there.
+    /// The local IPv6 interface identifier. With fe80::/64 it forms the gateway's link-local address.
     pub interface_id: u64,
     /// The subscriber's own address.
     pub address: Option<Ipv4Addr>,
     /// Further prefixes of the subscriber, of either family.
     pub routes: Vec<SessionRoute>,
-    /// Those that the session was given, of either family: he reaches them wherever they run.
+    /// The IPv4 and IPv6 DNS servers assigned to the session. The subscriber can reach them even at protected
+    /// addresses.
     pub name_servers: Arc<Vec<IpAddr>>,
-    /// The largest IP packet, octets, that the subscriber takes. The way to his LAC may take less. At least [`crate::table::MIN_MTU`].
+    /// The largest IP packet that the subscriber accepts, in bytes, and at least [`crate::table::MIN_MTU`].
+    /// The path MTU to the LAC may impose a lower limit.
     pub mtu: u16,
-    /// Whether the MSS of TCP connections is held to what the session carries.
+    /// Whether the TCP MSS is clamped to fit the session's MTU.
     pub mss_clamp: bool,
-    /// Whether the configuration has the line [probed](crate::probe).
+    /// Whether [probing](crate::probe) is configured for the subscriber's line.
     pub is_probed: bool,
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
     /// Set if the session has negotiated MPPE.
     pub mppe: Option<Box<Checkpoint>>,
-    /// The session's rates.
+    /// The session's rate limits.
     pub limits: Limits,
-    /// The number of the session's filters, given by a [`TableUpdate::Filters`] before;
-    /// [`crate::table::NO_FILTERS`] if it has none.
+    /// The ID of the session's filter set from an earlier [`TableUpdate::Filters`], or
+    /// [`crate::table::NO_FILTERS`].
     pub filters: u16,
-    /// Of LCP, while `open`.
+    /// The LCP magic numbers. Valid while `open` is set.
     pub magics: Magics,
-    /// Counters and send sequence. An update of the same session carries the same one.
+    /// Counters and send sequence number. Every update of a session carries the same `Arc`.
     pub shared: Arc<SessionShared>,
 }
 
-/// One change of the forwarding tables. Every shard applies all of them in the order in which they were given.
+/// One change to the forwarding tables. Every shard applies all updates in order.
 #[derive(Clone, Debug)]
 pub enum TableUpdate {
-    /// What sessions with filters of this number may send and receive from now on.
+    /// Defines or replaces the filter set with this ID.
     Filters(u16, Arc<FilterSet>),
-    /// What no subscriber reaches from now on.
+    /// Replaces the set of addresses that subscribers must not reach.
     Protected(Arc<Protected>),
-    /// Which LACs must use IPsec from now on.
+    /// Replaces the rules for which LACs must use IPsec.
     IpsecRules(Arc<Rules>),
-    /// The IPsec SAs and interfaces that exist from now on.
+    /// Replaces the set of available IPsec SAs and interfaces.
     IpsecChannels(Arc<Channels>),
     /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term even if the node
     /// held them before.
     Anchor(Group, bool),
-    /// A new tunnel, or new values of a known one; its sessions stay.
+    /// Adds a tunnel, or updates a tunnel and keeps its sessions.
     Tunnel(TunnelEntry),
-    /// The way to the tunnel's peer takes more or less than before ([`TunnelShared::path_mtu`]).
+    /// The path MTU to the tunnel's peer has changed ([`TunnelShared::path_mtu`]).
     Path(TunnelId),
-    /// The tunnel and all its sessions are gone.
+    /// Removes a tunnel and all its sessions.
     RemoveTunnel(TunnelId),
-    /// A new session, or new values of a known one. Ignored if its tunnel is not known.
+    /// Adds or updates a session. Ignored if its tunnel is unknown.
     Session(SessionEntry),
     /// The session carries Ethernet. This comes before each [`Self::Session`] of that session.
     Circuit(SessionIds, Box<CircuitEntry>),
     /// Whether this node may use the trunk for that session from now on, as long as it has a lease.
     Attach(SessionIds, bool),
-    /// The session is gone.
+    /// Removes a session.
     RemoveSession(TunnelId, SessionId),
-    /// All frames that come from the first session leave by the second one from now on; `None`: they are for us again. Ignored if the
-    /// first one is not known.
+    /// Tunnel switching: relays all frames from the first session to the second. With `None`, frames are
+    /// processed locally again. Ignored if the first session is unknown.
     Onward(SessionIds, Option<SessionIds>),
 }

@@ -1,14 +1,14 @@
-//! Fragmentation of IPv4 packets for subscribers (RFC 791 §3.2).
+//! Fragments downstream IPv4 packets (RFC 791 §3.2).
 //!
-//! Packets are cut inside the tunnel, never outside: the nodes of a cluster share one source address, so the
-//! identifications of outer fragments would collide.
+//! The inner packet is fragmented, never the outer one: the nodes of a cluster share one source address, so
+//! the Identification values of outer fragments would collide.
 
 use super::ip;
 
-/// The offset field of RFC 791 counts octets by eight.
+/// The Fragment Offset field is in units of eight octets (RFC 791).
 const UNIT: usize = 8;
 
-/// The longest IPv4 header, octets.
+/// Maximum length of an IPv4 header.
 const MAX_HEADER: usize = 60;
 
 const OPTION_END: u8 = 0;
@@ -16,7 +16,7 @@ const OPTION_NOP: u8 = 1;
 /// Options with this bit go into every fragment.
 const OPTION_COPIED: u8 = 0x80;
 
-/// Cuts one IPv4 packet into pieces of at most `mtu` octets.
+/// Splits one IPv4 packet into fragments of at most `mtu` bytes.
 #[derive(Debug)]
 pub struct Fragments<'a> {
     packet: &'a [u8],
@@ -24,13 +24,13 @@ pub struct Fragments<'a> {
     later_header: [u8; MAX_HEADER],
     later_header_length: usize,
     mtu: usize,
-    /// Octets of the payload already cut off.
+    /// Payload bytes already written to fragments.
     done: usize,
 }
 
 impl<'a> Fragments<'a> {
-    /// `packet` is one whole IPv4 packet (padding cut off) without DF whose header has `header` octets. `None` if `mtu`
-    /// is too small for its header and eight octets.
+    /// Prepares to fragment a complete IPv4 packet without DF or padding, whose header length is `header`.
+    /// Returns `None` if `mtu` cannot hold the header and eight bytes.
     pub fn new(packet: &'a [u8], header: usize, mtu: u16) -> Option<Self> {
         let mtu = usize::from(mtu);
         if mtu < header + UNIT {
@@ -73,7 +73,8 @@ impl<'a> Fragments<'a> {
     }
 }
 
-/// The header of the fragments behind the first: only options with the copied bit, filled up to a multiple of four.
+/// Builds the header for all fragments after the first. It has only the options with the copied bit, padded
+/// to a multiple of four bytes.
 fn later_header(header: &[u8]) -> ([u8; MAX_HEADER], usize) {
     let mut out = [0; MAX_HEADER];
     let mut length = ip::IPV4_HEADER;
@@ -85,7 +86,7 @@ fn later_header(header: &[u8]) -> ([u8; MAX_HEADER], usize) {
             OPTION_NOP => 1,
             _ => rest.first().map_or(0, |size| usize::from(*size)),
         };
-        // A length that makes no sense ends the list, as an end-of-options octet would.
+        // Treat an invalid option length as the end of the list.
         let Some(option) = options
             .get(..size)
             .filter(|_| size > 0 && (*kind == OPTION_NOP || size >= 2))
@@ -130,7 +131,7 @@ mod tests {
         std::iter::from_fn(|| fragments.next_into(&mut out).map(|length| out[..length].to_vec())).collect()
     }
 
-    /// Puts the fragments together again with etherparse's reading of them.
+    /// Reassembles the fragments, parsing them with etherparse.
     fn join(fragments: &[Vec<u8>]) -> (u16, Vec<u8>, bool) {
         let mut payload = Vec::new();
         let first = Ipv4HeaderSlice::from_slice(&fragments[0])

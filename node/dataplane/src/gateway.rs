@@ -1,13 +1,14 @@
-//! Our own address on a subscriber's IPv6 link, the gateway that Router Advertisements name: it answers pings (RFC 4443 §4.2) and
-//! Neighbour Solicitations (RFC 4861 §7.2.4). Firewalls watch their gateway so, and call IPv6 dead if it is mute.
+//! Answers pings (RFC 4443 §4.2) and Neighbour Solicitations (RFC 4861 §7.2.4) for the link-local gateway
+//! address that Router Advertisements announce. Firewalls monitor their gateway with these, and consider IPv6
+//! down if it does not reply.
 //!
 //! ```text
-//!  | 135 | 0 | Checksum | 0            | target address |   a solicitation
-//!  | 136 | 0 | Checksum | R S 0 flags  | target address |   its advertisement; PPP has no link-layer addresses to tell
+//!  | 135 | 0 | Checksum | 0            | target address |   solicitation
+//!  | 136 | 0 | Checksum | R S 0 flags  | target address |   advertisement (PPP has no link-layer address)
 //! ```
 //!
-//! Any node answers, whoever owns the session, from the forwarding entry. What is asked behind extension headers, in fragments, or
-//! of other ports and protocols has no answer.
+//! Any node replies from the forwarding entry, even if it does not own the session. Requests behind extension
+//! headers or in fragments get no reply, and neither do other protocols.
 
 use std::net::Ipv6Addr;
 
@@ -20,9 +21,9 @@ const ECHO_REPLY: u8 = 129;
 const NEIGHBOUR_SOLICITATION: u8 = 135;
 const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 
-/// Octets of a solicitation or an advertisement without options.
+/// Length of a solicitation or advertisement without options.
 const NEIGHBOUR_MESSAGE: usize = 24;
-/// Nobody can have forwarded what still has it (RFC 4861 §7.1.1).
+/// This hop limit proves that no router has forwarded the packet (RFC 4861 §7.1.1).
 const LINK_HOP_LIMIT: u8 = 255;
 const ROUTER: u8 = 0x80;
 const SOLICITED: u8 = 0x40;
@@ -30,7 +31,7 @@ const SOLICITED: u8 = 0x40;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
 
-/// Whether the gateway, whose address on the link is `own`, is to answer the packet of a subscriber.
+/// Returns whether a subscriber's packet is a ping or Neighbour Solicitation for the gateway address `own`.
 pub fn is_asked(view: &View, source: Ipv6Addr, to: Ipv6Addr, packet: &[u8], own: Ipv6Addr) -> bool {
     let Some(message) = packet.get(view.header..view.length) else {
         return false;
@@ -47,14 +48,15 @@ pub fn is_asked(view: &View, source: Ipv6Addr, to: Ipv6Addr, packet: &[u8], own:
         && (to == solicited_node(own) || (to == own && !source.is_unspecified()))
 }
 
-/// The group of all whose addresses end as this one does (RFC 4291 §2.7.1).
+/// Returns the solicited-node multicast address for `address` (RFC 4291 §2.7.1).
 fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     let [.., a, b, c] = address.octets();
     let group = u128::from_be_bytes([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c]);
     group.into()
 }
 
-/// Turns a packet for which [`is_asked`] holds into its answer, in place, and returns its length. `None` if it is damaged.
+/// Converts a request that [`is_asked`] accepted into its reply, in place, and returns the length. Returns
+/// `None` if the checksum is wrong.
 pub fn answer(packet: &mut [u8], view: &View, own: Ipv6Addr) -> Option<usize> {
     let (header, message) = packet[..view.length].split_at_mut(IPV6_HEADER);
     if checksum::add(pseudo(header, message), checksum::sum(message)) != 0xffff {
@@ -65,7 +67,7 @@ pub fn answer(packet: &mut [u8], view: &View, own: Ipv6Addr) -> Option<usize> {
         message[0] = ECHO_REPLY;
         (message, asker)
     } else {
-        // Who has no address yet looks whether anybody has the one that he wants.
+        // An unspecified source means Duplicate Address Detection.
         let (flags, to) = match asker.is_unspecified() {
             true => (ROUTER, ALL_NODES),
             false => (ROUTER | SOLICITED, asker),
@@ -100,7 +102,7 @@ mod tests {
     const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 9);
     const GLOBAL: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 9);
 
-    /// The answer, if there is one: from, to, hop limit, type, octets 4 to 8 and what follows.
+    /// The fields of a reply: source, destination, hop limit, type, header bytes 4 to 8, and payload.
     type Answer = (Ipv6Addr, Ipv6Addr, u8, u8, [u8; 4], Vec<u8>);
 
     fn ask(packet: &[u8]) -> Option<Answer> {
@@ -137,7 +139,7 @@ mod tests {
 
     fn solicitation(source: Ipv6Addr, to: Ipv6Addr, target: Ipv6Addr, hops: u8) -> Vec<u8> {
         let mut packet = Vec::new();
-        // An option with the asker's link-layer address, which is not repeated.
+        // Add a Source Link-Layer Address option, which the reply must not echo.
         let rest = [&target.octets()[..], &[1, 1, 2, 0, 0, 0, 0, 9]].concat();
         PacketBuilder::ipv6(source.octets(), to.octets(), hops)
             .icmpv6(Icmpv6Type::Unknown {

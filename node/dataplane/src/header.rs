@@ -1,7 +1,8 @@
-//! The L2TP header of a received datagram (RFC 2661 §3.1, RFC 3931 §3.2.1 and §4.1), read in place.
+//! Parses the L2TP header of a received datagram in place (RFC 2661 §3.1, RFC 3931 §3.2.1 and §4.1).
 //!
-//! The control side decodes control messages in full with `holdfast_protocol`; here only what decides where a datagram
-//! goes is read. Unlike that codec this one accepts data messages in their many forms and allocates nothing.
+//! Only the fields needed to dispatch the datagram are read; the control plane decodes control messages in
+//! full with `holdfast_protocol`. Unlike that codec, this parser accepts all variants of the data header and
+//! does not allocate.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -19,22 +20,22 @@ const PRIORITY: u16 = 0x0100;
 const VERSION: u16 = 0x000f;
 const VERSION_2: u16 = 2;
 
-/// Octets of the header of a control message, all fields present.
+/// Length of a control message header, in which all fields are present.
 const CONTROL_HEADER: usize = 12;
 
-/// Octets in front of a PPP frame in the data messages that we send, without and with Ns and Nr.
+/// Length of the header of outgoing data messages without Ns and Nr.
 pub const DATA_HEADER: usize = 6;
-/// See [`DATA_HEADER`].
+/// Length of the header of outgoing data messages with Ns and Nr.
 pub const SEQUENCED_DATA_HEADER: usize = 10;
 
-/// What a datagram says it is.
+/// A parsed L2TP header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Header {
-    /// A control message: tunnel id (0 = not known yet) and where it ends (octets behind are padding).
+    /// A control message. Tunnel ID 0 means not assigned yet. Bytes after `end` are padding.
     Control {
         /// The recipient's tunnel id.
         tunnel: u16,
-        /// Octets of the message, header included.
+        /// Length of the message, including the header.
         end: usize,
     },
     /// A data message.
@@ -43,21 +44,22 @@ pub enum Header {
         tunnel: u16,
         /// The recipient's session id.
         session: u16,
-        /// Ns, if present. Nr is reserved in data messages and not looked at (S-98).
+        /// Ns, if present. Nr is reserved in data messages and ignored (S-98).
         ns: Option<u16>,
-        /// Where the PPP frame lies in the datagram.
+        /// Position of the PPP frame in the datagram.
         frame: Range<usize>,
     },
-    /// A data message of L2TPv3. Only its session knows where the frame begins.
+    /// An L2TPv3 data message. The frame's offset depends on the session's cookie and sublayer.
     Pseudowire {
         /// The upper half of the recipient's Session ID.
         tunnel: u16,
-        /// The lower half.
+        /// The lower half of the recipient's Session ID.
         session: u16,
     },
 }
 
-/// The transport to or from an address. IP protocol 115 has no ports, so its addresses have the port 0 throughout the node.
+/// Returns the L2TP transport for an address. IP protocol 115 has no ports, so the daemon represents it by
+/// port 0.
 pub fn transport(address: &SocketAddr) -> Transport {
     if address.port() == 0 {
         Transport::Ip
@@ -85,7 +87,7 @@ impl Header {
     }
 }
 
-/// As [`parse`], for a datagram from this address.
+/// Like [`parse`], but also handles L2TPv3 over IP, depending on the sender's address.
 ///
 /// # Errors
 /// The reason to drop the datagram.
@@ -134,7 +136,7 @@ pub fn parse(datagram: &[u8]) -> Result<Header, DropReason> {
     }
 }
 
-/// P alone is tolerated in a control message (S-3).
+/// Parses a control header. The Priority bit is the only invalid flag that is tolerated (S-3).
 fn parse_control(flags: u16, datagram: &[u8]) -> Result<Header, DropReason> {
     if flags & (LENGTH | SEQUENCE | OFFSET) != LENGTH | SEQUENCE {
         return Err(DropReason::Flags);
@@ -187,10 +189,10 @@ fn parse_data(flags: u16, datagram: &[u8]) -> Result<Header, DropReason> {
     })
 }
 
-/// Writes the header of a data message right before `frame_at` and returns where it begins.
+/// Writes a data message header directly before `frame_at`, and returns its start offset.
 ///
-/// Without Length, as the Linux kernel sends it; Nr is 0 (RFC 2661 §5.4). `buffer` must have
-/// [`SEQUENCED_DATA_HEADER`] octets before `frame_at`, or [`DATA_HEADER`] without Ns.
+/// Like the Linux kernel, it omits the Length field. Nr is 0 (RFC 2661 §5.4). `buffer` must have
+/// [`SEQUENCED_DATA_HEADER`] bytes before `frame_at`, or [`DATA_HEADER`] without Ns.
 pub fn write_data(buffer: &mut [u8], frame_at: usize, tunnel: u16, session: u16, ns: Option<u16>) -> usize {
     let ids = |out: &mut [u8]| {
         out[2..4].copy_from_slice(&tunnel.to_be_bytes());
@@ -210,7 +212,7 @@ pub fn write_data(buffer: &mut [u8], frame_at: usize, tunnel: u16, session: u16,
     frame_at - SEQUENCED_DATA_HEADER
 }
 
-/// Marks the data message that begins at `start` as one to be treated before others, as keepalives are (RFC 2661 §3.1).
+/// Sets the Priority bit, used for keepalives, in the data message at `start` (RFC 2661 §3.1).
 pub fn set_priority(buffer: &mut [u8], start: usize) {
     buffer[start] |= PRIORITY.to_be_bytes()[0];
 }

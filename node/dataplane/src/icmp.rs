@@ -1,4 +1,4 @@
-//! The ICMP messages that the node makes itself (RFC 792, RFC 1191, RFC 4443): errors of both families, and the answer to an echo.
+//! Builds ICMP and ICMPv6 errors, and ICMP echo replies (RFC 792, RFC 1191, RFC 4443).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -14,14 +14,14 @@ const PROHIBITED: u8 = 13;
 const REDIRECT: u8 = 5;
 const ECHO_REQUEST: u8 = 8;
 
-/// Octets before what an echo carries, or the packet that an error quotes.
+/// Length of the ICMP header, which precedes the echo data or the quoted packet.
 pub(super) const ICMP_HEADER: usize = 8;
 /// An ICMP error quotes as much of the packet as keeps it within 576 octets (RFC 1812 §4.3.2.3).
 const MAX_ERROR_V4: usize = 576;
-/// An ICMPv6 error quotes as much as keeps it within the least MTU (RFC 4443 §2.4 (c)).
+/// An ICMPv6 error quotes as much of the packet as fits into the minimum IPv6 MTU (RFC 4443 §2.4 (c)).
 pub const MAX_ERROR: usize = 1280;
 
-/// Octets of a packet below which no IPv6 host goes (RFC 8200 §5).
+/// The minimum IPv6 MTU in bytes (RFC 8200 §5).
 const IPV6_MIN_MTU: u16 = 1280;
 const V6_UNREACHABLE: u8 = 1;
 /// Communication with destination administratively prohibited.
@@ -29,22 +29,25 @@ const V6_PROHIBITED: u8 = 1;
 const V6_ADDRESS_UNREACHABLE: u8 = 3;
 const V6_SOURCE_POLICY: u8 = 5;
 const V6_PACKET_TOO_BIG: u8 = 2;
-/// ICMPv6 types from here on are no errors.
+/// ICMPv6 types from this value up are informational, not errors.
 const V6_FIRST_INFORMATIONAL: u8 = 128;
 const V6_REDIRECT: u8 = 137;
 const TTL: u8 = 64;
 
-/// What is wrong with a packet.
+/// The kind of ICMP error to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// It is larger than the next hop's MTU, octets: "fragmentation needed and DF set" (RFC 1191 §4), Packet Too Big (RFC 4443 §3.2).
+    /// The packet exceeds the given next-hop MTU: "fragmentation needed and DF set" (RFC 1191 §4) or Packet
+    /// Too Big (RFC 4443 §3.2).
     TooBig(u16),
-    /// Nobody may send it: "communication administratively prohibited" (RFC 1812 §5.2.7.1, RFC 4443 §3.1).
+    /// The packet is denied by policy: "communication administratively prohibited" (RFC 1812 §5.2.7.1,
+    /// RFC 4443 §3.1).
     Prohibited,
-    /// Nobody has the address that it goes to: "host unreachable" (RFC 1812 §4.3.3.1), "address unreachable" (RFC 4443 §3.1).
+    /// The destination address is unassigned: "host unreachable" (RFC 1812 §4.3.3.1) or "address unreachable"
+    /// (RFC 4443 §3.1).
     Unreachable,
-    /// Its sender does not have the address that it comes from: "source address failed ingress policy" (RFC 4443 §3.1). IPv4 knows no
-    /// such message, and has the packet dropped in silence (RFC 1812 §5.3.8).
+    /// The source address does not belong to the sender: "source address failed ingress policy"
+    /// (RFC 4443 §3.1). IPv4 has no such message and drops the packet silently (RFC 1812 §5.3.8).
     ForeignSource,
 }
 
@@ -80,8 +83,8 @@ pub fn is_echo_request(packet: &[u8], view: &View, own: Ipv4Addr) -> bool {
         && packet[view.header] == ECHO_REQUEST
 }
 
-/// Turns an Echo-Request ([`is_echo_request`]) into its answer, in place. DF is cleared and the TTL renewed, as a
-/// packet of our own making has them.
+/// Converts an Echo-Request ([`is_echo_request`]) into its reply, in place. Clears DF and resets the TTL, as
+/// for any locally generated packet.
 pub fn answer_echo(packet: &mut [u8], view: &View) {
     let (header, message) = packet.split_at_mut(view.header);
     let (source, destination) = header[12..20].split_at_mut(4);
@@ -100,8 +103,8 @@ pub fn answer_echo(packet: &mut [u8], view: &View) {
     message[2..4].copy_from_slice(&after.to_be_bytes());
 }
 
-/// Whether an error may be sent about `packet`: not about an ICMP error, a later fragment, or a packet that does not come from one host
-/// or go to one (RFC 1812 §4.3.2.7, RFC 4443 §2.4 (e)).
+/// Returns whether an ICMP error may be sent about `packet`. That is forbidden for ICMP errors, non-initial
+/// fragments, and packets with a non-unicast source or destination (RFC 1812 §4.3.2.7, RFC 4443 §2.4 (e)).
 pub fn may_be_told(packet: &[u8], view: &View, error: Error) -> bool {
     match (view.source, view.destination) {
         (IpAddr::V4(source), IpAddr::V4(destination)) => {
@@ -118,7 +121,7 @@ pub fn may_be_told(packet: &[u8], view: &View, error: Error) -> bool {
                 || source.is_multicast()
                 || source.is_unicast_link_local()
                 || source.is_loopback();
-            // A group may hear that a packet is too big, and of nothing else.
+            // Packet Too Big is the only error allowed for a multicast destination.
             let to_group = destination.is_multicast() && !matches!(error, Error::TooBig(_));
             !no_host && !to_group && !is_error_v6(packet, view)
         }
@@ -126,7 +129,7 @@ pub fn may_be_told(packet: &[u8], view: &View, error: Error) -> bool {
     }
 }
 
-/// Whether a packet tells its receiver that another router is nearer (RFC 792, RFC 4861 §4.5).
+/// Returns whether a packet is an ICMP or ICMPv6 Redirect (RFC 792, RFC 4861 §4.5).
 pub fn is_redirect(packet: &[u8], view: &View) -> bool {
     let kind = match view.protocol {
         ICMP => REDIRECT,
@@ -136,7 +139,8 @@ pub fn is_redirect(packet: &[u8], view: &View) -> bool {
     !view.later_fragment && packet.get(view.header) == Some(&kind)
 }
 
-/// Whether it is an ICMPv6 error or a Redirect, behind whatever headers. Cut off before its type it may be one.
+/// Returns whether the packet is an ICMPv6 error or Redirect, skipping extension headers. A message truncated
+/// before its type is treated as an error.
 fn is_error_v6(packet: &[u8], view: &View) -> bool {
     ip::upper_layer(packet, view).is_some_and(|(protocol, at)| {
         let kind = packet.get(at).copied().unwrap_or_default();
@@ -144,10 +148,11 @@ fn is_error_v6(packet: &[u8], view: &View) -> bool {
     })
 }
 
-/// Writes an error about `packet`, to its source, and returns its length. `None` if no error may be sent about it.
+/// Writes an ICMP error to the source of `packet` and returns its length, or `None` if no error may be sent.
 ///
-/// It comes from `from`, an address of ours (RFC 1812 §4.3.2.4, RFC 4443 §2.2); without one of the packet's family from the packet's
-/// destination, for the kernel may not take an address of its own from outside.
+/// The error's source is the local address `from` (RFC 1812 §4.3.2.4, RFC 4443 §2.2). If `from` is absent or
+/// of the other family, the packet's destination is used. This option exists because the kernel may reject
+/// incoming packets that have one of its own addresses as source.
 pub fn error(
     packet: &[u8],
     view: &View,

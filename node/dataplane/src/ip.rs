@@ -13,44 +13,44 @@ pub const UDP: u8 = 17;
 /// See [`ICMP`].
 pub const ICMPV6: u8 = 58;
 
-/// Octets of an IPv4 header without options.
+/// Length of an IPv4 header without options.
 pub const IPV4_HEADER: usize = 20;
-/// Octets of an IPv6 header without extension headers.
+/// Length of an IPv6 header without extension headers.
 pub const IPV6_HEADER: usize = 40;
 
 const MORE_FRAGMENTS: u16 = 0x2000;
 const DONT_FRAGMENT: u16 = 0x4000;
 const FRAGMENT_OFFSET: u16 = 0x1fff;
-/// The six bits of the DSCP in a TOS or Traffic Class octet; the other two are ECN, which stays inside (RFC 6040 §4.1,
-/// compatibility mode).
+/// Mask of the DSCP in the TOS or Traffic Class octet. The two ECN bits are not copied to the outer header
+/// (RFC 6040 §4.1, compatibility mode).
 const DSCP: u8 = 0xfc;
 
-/// What forwarding needs to know of a packet.
+/// The IP header fields that forwarding needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Where it comes from.
+    /// Source address.
     pub source: IpAddr,
-    /// Where it goes.
+    /// Destination address.
     pub destination: IpAddr,
     /// IPv4 Protocol or the first IPv6 Next Header.
     pub protocol: u8,
-    /// Octets of the IP header.
+    /// Length of the IP header.
     pub header: usize,
-    /// Octets of the whole packet as its header tells; anything behind is padding.
+    /// Total packet length according to the header. Any further bytes are padding.
     pub length: usize,
     /// IPv4 DF; true for IPv6, which routers never fragment.
     pub dont_fragment: bool,
     /// A fragment other than the first.
     pub later_fragment: bool,
-    /// TOS or Traffic Class without ECN, shifted as the octet has it.
+    /// The TOS or Traffic Class octet with the ECN bits cleared.
     pub dscp_bits: u8,
 }
 
 impl View {
-    /// Reads the header of `packet`.
+    /// Parses the header of `packet`.
     ///
     /// # Errors
-    /// [`DropReason::MalformedIp`] if lengths do not fit or the version is neither 4 nor 6.
+    /// [`DropReason::MalformedIp`] if the lengths are inconsistent or the version is neither 4 nor 6.
     pub fn parse(packet: &[u8]) -> Result<View, DropReason> {
         match packet.first().map(|octet| octet >> 4) {
             Some(4) => parse_v4(packet),
@@ -122,17 +122,17 @@ fn parse_v6(packet: &[u8]) -> Option<View> {
     })
 }
 
-/// Extension headers that are looked behind.
+/// Maximum number of headers to examine in an extension header chain.
 const EXTENSIONS_MAX: usize = 8;
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
-/// What stands behind the offset in an IPv6 fragment header.
+/// Mask of the flag bits that follow the offset in an IPv6 Fragment header.
 const FRAGMENT_FLAGS: u16 = 7;
 const DESTINATION_OPTIONS: u8 = 60;
 
-/// What an IPv6 packet carries behind its extension headers (RFC 8200 §4): the protocol, and where it begins. `None` if that is not
-/// in this packet: a later fragment, one cut short, or more headers than anybody needs.
+/// Returns the upper-layer protocol of an IPv6 packet and its offset, skipping extension headers
+/// (RFC 8200 §4). Returns `None` for a non-initial fragment, a truncated packet or too many headers.
 pub fn upper_layer(packet: &[u8], view: &View) -> Option<(u8, usize)> {
     let (mut next, mut at) = (view.protocol, view.header);
     for _ in 0..EXTENSIONS_MAX {
@@ -153,7 +153,7 @@ pub fn upper_layer(packet: &[u8], view: &View) -> Option<(u8, usize)> {
     None
 }
 
-/// The fragment word of an IPv4 header: whether more follow, and the offset in units of 8 octets.
+/// Returns the More Fragments flag of an IPv4 header, and the fragment offset in units of 8 octets.
 pub fn fragment_word(header: &[u8]) -> (bool, u16) {
     let word = u16::from_be_bytes([header[6], header[7]]);
     (word & MORE_FRAGMENTS != 0, word & FRAGMENT_OFFSET)
@@ -164,13 +164,13 @@ pub fn dont_fragment(header: &[u8]) -> bool {
     u16::from_be_bytes([header[6], header[7]]) & DONT_FRAGMENT != 0
 }
 
-/// Writes the fragment word; DF is cleared.
+/// Sets the More Fragments flag and the fragment offset, and clears DF.
 pub fn set_fragment_word(header: &mut [u8], more: bool, offset: u16) {
     let word = (offset & FRAGMENT_OFFSET) | if more { MORE_FRAGMENTS } else { 0 };
     header[6..8].copy_from_slice(&word.to_be_bytes());
 }
 
-/// Computes the checksum of an IPv4 header of `header.len()` octets anew.
+/// Recomputes the checksum of an IPv4 header. `header` must be exactly the header.
 pub fn set_checksum(header: &mut [u8]) {
     header[10..12].copy_from_slice(&[0, 0]);
     let checksum = super::checksum::of(header);

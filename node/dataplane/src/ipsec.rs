@@ -46,18 +46,19 @@ pub type Interface = NonZeroU32;
 pub struct Rules {
     /// The local addresses on which every LAC must use transport mode.
     pub addresses: Vec<IpAddr>,
-    /// For the other local addresses. The first prefix that contains the LAC's address decides.
+    /// Per-LAC rules for all other local addresses. The first prefix that contains the LAC's address applies.
     pub peers: Vec<(IpNet, Option<Mode>)>,
 }
 
-/// What the packet path demands of a tunnel's datagrams.
+/// The protection that a tunnel's datagrams must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
-    /// Nothing.
+    /// Clear text is allowed.
     Plain,
-    /// IPsec.
+    /// IPsec in this mode is required.
     Ipsec(Mode),
-    /// The tunnel was opened in another mode than this node's configuration demands, so no datagram passes.
+    /// The tunnel was opened in a different mode than this node's configuration requires, so all its
+    /// datagrams are dropped.
     Conflict,
 }
 
@@ -101,8 +102,8 @@ pub enum Via {
 pub enum Payload {
     /// An L2TP control message.
     Control,
-    /// A PPP frame. It uses a new SA only once the tunnel's peer has been heard through that SA, because another client
-    /// may have got the same address and port.
+    /// A PPP frame. It uses a new SA only after a datagram from the tunnel's peer has arrived on that SA,
+    /// because another client may now have the same address and port.
     Data,
 }
 
@@ -213,8 +214,8 @@ impl Ipsec {
         self.is_in_use
     }
 
-    /// The sender of a datagram as the rest of the daemon knows it, and the channel that the datagram came through.
-    /// `mark` and `interface` are what the kernel reports.
+    /// Returns the sender's address as the rest of the daemon sees it, and the channel on which the datagram
+    /// arrived. `mark` and `interface` come from the kernel.
     pub fn arrival(&self, from: SocketAddr, to: IpAddr, mark: u32, interface: u32) -> (SocketAddr, Via) {
         // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be clear text.
         let sa = self
@@ -282,8 +283,8 @@ impl Ipsec {
     }
 }
 
-/// Whether a datagram may be processed, given the result of [`Ipsec::arrival`]. Notes the SA through which a tunnel's peer
-/// is heard. Datagrams that are dropped for another reason anyway are admitted.
+/// Returns whether a datagram may be processed, given the result of [`Ipsec::arrival`]. Records the SA that
+/// the tunnel's peer uses. Datagrams that will be dropped for another reason are admitted.
 pub fn admits(table: &ForwardingTable, (from, via): (SocketAddr, Via), to: IpAddr, datagram: &[u8]) -> bool {
     let Ok(header) = header::parse_from(&from, datagram) else {
         return true;

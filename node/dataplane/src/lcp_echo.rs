@@ -1,40 +1,41 @@
-//! LCP Echo-Requests on open links, answered from the forwarding entry (RFC 1661 §5.8).
+//! Answers LCP Echo-Requests on open links directly from the forwarding entry (RFC 1661 §5.8).
 //!
 //! ```text
-//!  | Code 9 or 10 | Identifier | Length                      | Magic-Number                      | data ... |
+//!  | Code 9 or 10 | Identifier | Length | Magic-Number | data ... |
 //! ```
 //!
-//! Any node answers one, whoever owns the session: an idle subscriber must not hang up because its owner has just died. The owner
-//! does not hear of it, and asks for itself when it wants to know.
+//! Any node replies, not only the session's owner, so that an idle subscriber does not hang up when the owner
+//! fails. The owner is not notified; it sends its own echoes to check the link.
 //!
-//! Only a request with the very magic number that the row has for the peer is answered here. So a node that was cut off from
-//! the others and answers for what it last knew does no harm: the peer of a session that was closed and opened anew elsewhere,
-//! or negotiated anew, has another number, and this node stays silent. With a peer that negotiated no number there is
-//! nothing to tell by, but neither does its data say so, which this node goes on forwarding as well. All other requests, the
-//! looped ones among them, are the session's actor's, which counts them, as are those that do not fit back into the peer's MRU.
+//! Only requests with the peer's magic number from the session's row are answered here. This makes replies
+//! from a partitioned node with stale state harmless: if the session was reopened elsewhere or renegotiated,
+//! the peer has a new magic number and gets no reply. Stale state cannot be detected for a peer without a
+//! magic number, but the same is true of its data, which this node also keeps forwarding. The session's actor
+//! handles and counts all other requests, including looped-back ones and those whose reply would exceed the
+//! peer's MRU.
 //!
-//! A sequenced session's reply needs a number, which its owner alone gives.
+//! The reply in a sequenced session needs a sequence number, which only the owner can assign.
 
 /// PPP protocol number of LCP.
 pub const PPP_LCP: u16 = 0xc021;
 
 pub(crate) const ECHO_REQUEST: u8 = 9;
 pub(crate) const ECHO_REPLY: u8 = 10;
-/// Octets before the data.
+/// Length of the echo header, including the magic number.
 const HEADER: usize = 8;
 const MAGIC: std::ops::Range<usize> = 4..HEADER;
 
-/// The magic numbers of an open link; 0: none was negotiated.
+/// The LCP magic numbers of an open link. 0 means that none was negotiated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Magics {
-    /// Ours.
+    /// The local magic number.
     pub local: u32,
-    /// The peer's.
+    /// The peer's magic number.
     pub peer: u32,
 }
 
-/// The length of the Echo-Request in `packet`, which may be padded; `None` if it is none that may be answered with at most
-/// `mtu` octets on a link with these magic numbers.
+/// Returns the length, without padding, of the Echo-Request in `packet`. Returns `None` unless it is a valid
+/// request with the peer's magic number and its reply fits into `mtu` bytes.
 pub fn request(packet: &[u8], magics: Magics, mtu: u16) -> Option<usize> {
     let [code, _, high, low, magic @ ..] = *packet.first_chunk::<HEADER>()?;
     let length = usize::from(u16::from_be_bytes([high, low]));
@@ -44,7 +45,7 @@ pub fn request(packet: &[u8], magics: Magics, mtu: u16) -> Option<usize> {
     (code == ECHO_REQUEST && fits && magic == magics.peer && !looped).then_some(length)
 }
 
-/// Makes the reply of a request that [`request`] has let pass.
+/// Converts an Echo-Request that [`request`] accepted into its reply, in place.
 pub fn answer(packet: &mut [u8], magics: Magics) {
     packet[0] = ECHO_REPLY;
     packet[MAGIC].copy_from_slice(&magics.local.to_be_bytes());

@@ -1,13 +1,15 @@
-//! Sessions' counters in memory that another process can read when this one is gone, at whichever instruction it was killed.
+//! Stores per-session traffic counters in shared memory, so that another process can recover them after this
+//! one is killed at any instruction.
 //!
 //! ```text
-//!   head      version, shards, pairs of slots, accounts that were ever open
-//!   journal   a pair of slots whose counts are being moved to its account
-//!   owners    a word for each pair of slots of the fast path: whose account it counts for
-//!   accounts  a line with the accounting id and what earlier slots have counted, then a line for each shard
+//!   head      version, number of shards, of XDP slot pairs, and of accounts ever opened
+//!   journal   the slot pair whose counts are being moved to its account
+//!   owners    one word per XDP slot pair: the account that it belongs to
+//!   accounts  one cache line with the accounting ID and the counts of released slots, then one per shard
 //! ```
 //!
-//! The reader may be another release, so this is a stored format: who changes it raises [`VERSION`] and goes on reading the old one.
+//! The reader may be a different release, so this is a stored format. Any change must raise [`VERSION`] and
+//! keep the old format readable.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -17,17 +19,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 const VERSION: u64 = 1;
 const WORDS: usize = 8;
 
-/// Lines.
+/// Cache line indexes of the sections.
 const HEAD: usize = 0;
 const JOURNAL: usize = 1;
 const OWNERS: usize = 2;
-/// Of the head, the word that counts accounts.
+/// Index of the word in the head that holds the number of accounts.
 const OPENED: usize = 3;
-/// Where counts begin: in the first line of an account, in the journal, and in a slot of the fast path (`struct way`).
+/// Word offset of the counts in an account's first cache line, in the journal, and in an XDP flow entry.
 const COUNTED: usize = 4;
-/// Octets of an accounting id; ours have 24.
+/// Maximum length of an accounting ID in bytes. Holdfast's IDs have 24.
 const NAME_OCTETS_MAX: usize = COUNTED * 8;
-/// Accounts and pairs are written one higher than they are, so that fresh memory names none.
+/// Account and pair indexes are stored plus one, so that zeroed memory means "none".
 const NONE: u64 = 0;
 
 /// One cache line of counters. A shard's line begins with its [`Counts`].
@@ -35,29 +37,31 @@ const NONE: u64 = 0;
 #[repr(C, align(64))]
 pub struct CacheLine(pub [AtomicU64; WORDS]);
 
-/// Packets and octets from the subscriber, then the same to him.
+/// Upstream packets and bytes, then downstream packets and bytes.
 pub type Counts = [u64; 4];
 
-/// How a ledger is laid out.
+/// The dimensions that determine a ledger's memory layout.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
-    /// Packet threads.
+    /// Number of packet threads.
     pub shards: usize,
-    /// Pairs of slots of the fast path.
+    /// Number of XDP slot pairs.
     pub pairs: usize,
 }
 
-/// The writer's side.
+/// The writing side of the shared-memory counters. It allocates one account per session.
 #[derive(Debug)]
 pub struct Ledger {
     lines: &'static [CacheLine],
     shape: Shape,
-    /// A channel, since the last to let go of a session may be a packet thread, which takes no lock.
+    /// Returns closed accounts for reuse. This is a channel because a packet thread, which takes no locks,
+    /// may drop the last reference to a session.
     close: Sender<usize>,
     closed: Mutex<Receiver<usize>>,
 }
 
-/// The counters of one session. They stay readable when it is dropped, until another session needs the room.
+/// The counters of one session. They stay readable after the account is dropped, until another session reuses
+/// the memory.
 #[derive(Debug)]
 pub struct Account {
     shards: &'static [CacheLine],
@@ -65,7 +69,8 @@ pub struct Account {
 }
 
 impl Shape {
-    /// Of what a ledger has written; `None`: it is none, or of a later release.
+    /// Reads the layout from a ledger's head. Returns `None` if the memory is not a ledger or was written by
+    /// a later release.
     pub fn of(lines: &[CacheLine]) -> Option<Self> {
         let [version, shards, pairs, _] = lines.get(HEAD)?.read(0);
         let shape = Self {
@@ -75,7 +80,8 @@ impl Shape {
         (version == VERSION && shape.lines(0) <= lines.len()).then_some(shape)
     }
 
-    /// How many lines it takes with so many accounts; so also where the next one begins.
+    /// Returns the size in cache lines of a ledger with `accounts` accounts. This is also the offset of the
+    /// next account.
     pub fn lines(self, accounts: usize) -> usize {
         OWNERS + self.pairs.div_ceil(WORDS) + accounts * (1 + self.shards)
     }
@@ -86,7 +92,7 @@ impl Shape {
 }
 
 impl Ledger {
-    /// In memory that is all zeros, of [`Shape::lines`].
+    /// Creates a ledger in zeroed memory, sized with [`Shape::lines`].
     pub fn new(lines: &'static [CacheLine], shape: Shape) -> Arc<Self> {
         lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
         let (close, closed) = channel();
@@ -98,14 +104,15 @@ impl Ledger {
         })
     }
 
-    /// For the session with this accounting id. `None`: there is no room for it, or for its id.
+    /// Opens an account for the session with this accounting ID. Returns `None` if the ledger is full or the
+    /// ID is too long.
     pub fn open(self: &Arc<Self>, name: &str) -> Option<Account> {
         let name = name_in_words(name)?;
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let opened = &self.lines[HEAD].0[OPENED];
         let number = closed.try_recv().unwrap_or(opened.load(Relaxed) as usize);
         let lines = self.shape.account(self.lines, number)?;
-        // The counts go before the name comes, so nobody is ever charged with another's.
+        // Clear the counts before writing the ID, so that a session is never charged for another's traffic.
         for word in lines.iter().flat_map(|line| &line.0) {
             word.store(0, Release);
         }
@@ -119,17 +126,18 @@ impl Ledger {
 }
 
 impl Account {
-    /// A line for each shard.
+    /// Returns the counters, one cache line per shard.
     pub fn shards(&self) -> &[CacheLine] {
         self.shards
     }
 
-    /// A pair of slots, which has counted nothing yet, counts for this session from now on.
+    /// Assigns a pair of XDP slots, whose counters must be zero, to this session.
     pub fn begin_pair(&self, pair: u32) {
         owner(self.ledger.lines, pair as usize).store(self.number() as u64 + 1, Release);
     }
 
-    /// It does no more; `earlier` is what it and all pairs before it have counted. For one thread at a time, of all accounts.
+    /// Releases a pair of XDP slots. `earlier` is the total of this pair and all previously released ones.
+    /// Calls must not overlap, even for different accounts.
     pub fn end_pair(&self, pair: u32, earlier: Counts) {
         for (word, value) in self.steps_to_end(pair, earlier) {
             word.store(value, Release);
@@ -142,7 +150,8 @@ impl Account {
         (line - 1 - shape.lines(0)) / (1 + shape.shards)
     }
 
-    /// Five words have to change as one. So the journal has them first, and counts instead of them for as long as it names the pair.
+    /// Returns the stores that release a pair. Five words must change atomically, so the new values go to the
+    /// journal first. While the journal names the pair, a reader uses the journal instead of those words.
     fn steps_to_end(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
         let Ledger { lines, shape, .. } = *self.ledger;
         let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
@@ -159,12 +168,12 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        // The other end is the ledger's, which lives as long as this.
+        // This cannot fail: the ledger holds the receiver and outlives the account.
         let _ = self.ledger.close.send(self.number());
     }
 }
 
-/// By accounting id, all that was counted in a ledger and in the `slots` of its fast path, once nothing moves there any more.
+/// Returns the totals per accounting ID from a ledger and its XDP `slots`. Neither may still be updated.
 pub fn read(shape: Shape, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(String, Counts)> {
     let [moved_pair, moved_to, ..] = lines[JOURNAL].read(0);
     let opened = lines[HEAD].0[OPENED].load(Acquire) as usize;
@@ -188,13 +197,13 @@ pub fn read(shape: Shape, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(Stri
     accounts
 }
 
-/// Of each of the four.
+/// Adds two sets of counts element by element.
 pub fn sum(one: Counts, other: Counts) -> Counts {
     std::array::from_fn(|at| one[at].saturating_add(other[at]))
 }
 
 impl CacheLine {
-    /// Four words.
+    /// Reads four words, starting at `from`.
     pub(crate) fn read(&self, from: usize) -> [u64; 4] {
         std::array::from_fn(|at| self.0[from + at].load(Acquire))
     }

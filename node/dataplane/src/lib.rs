@@ -1,17 +1,19 @@
-//! What happens to one packet: pure code on octets in place (RFC 2661 §3.1, §5.4; RFC 1661; RFC 791; RFC 8200).
+//! Per-packet processing, in place and without I/O (RFC 2661 §3.1, §5.4; RFC 1661; RFC 791; RFC 8200).
 //!
-//! Nothing here opens, reads or writes a descriptor, looks at a clock or allocates per packet. A shard of `node`'s `io`
-//! owns one [`ForwardingTable`] and asks [`uplink`] what a datagram from a LAC is and [`downlink`] how an IP packet for a
-//! subscriber leaves.
+//! This crate uses no file descriptors or clocks, and does not allocate per packet. Each packet thread owns
+//! one [`ForwardingTable`]. It calls [`uplink`] to classify a datagram from a LAC, and [`downlink`] to route
+//! and encapsulate an IP packet for a subscriber.
 //!
 //! ```text
-//!   datagram --> header --> uplink: shard? tunnel? peer? session? Ns? MPPE, PPP? link scope, source, protected, filters, rate? --> TUN | control | echo | drop
-//!                packets of one flow in a batch --> offload::coalesce --> one for the TUN
-//!   IP packet --> downlink: route --> filters --> anchored elsewhere? --> MSS --> rate: wait? --> size: fragment, too big --> MPPE, Ns, L2TP, PPP --> datagram
+//!   datagram  --> header --> uplink: shard? tunnel? peer? session? Ns? MPPE, PPP?
+//!             --> link scope, source, protected, filters, rate? --> TUN | control | echo | drop
+//!   packets of one flow in a batch --> offload::coalesce --> one packet for the TUN
+//!   IP packet --> downlink: route --> filters --> anchored elsewhere? --> MSS --> rate: wait?
+//!             --> size: fragment, too big --> MPPE, Ns, L2TP, PPP --> datagram
 //! ```
 //!
-//! Deliberately absent: reassembly of outer fragments (the kernel does it), TTL (the kernel routes), compression,
-//! Multilink.
+//! Deliberately absent: reassembly of outer fragments (the kernel does it), TTL handling (the kernel routes),
+//! compression and Multilink.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
@@ -49,7 +51,7 @@ pub mod split_map;
 pub mod table;
 pub mod uplink;
 
-// The samples name this crate as `node` does.
+// The samples are also compiled in other crates, so they refer to this crate by its external name.
 #[cfg(test)]
 extern crate self as holdfast_dataplane;
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! IPv6 that does not leave the link: who answers what of it, and what a subscriber may not say (RFC 6105, RFC 7610).
+//! Classifies link-scope IPv6 packets from subscribers, and implements RA Guard (RFC 6105) and DHCPv6 Shield
+//! (RFC 7610).
 //!
-//! | from a subscriber | |
+//! | Packet from a subscriber | Action |
 //! |---|---|
-//! | Router Solicitation, also from no address yet, and DHCPv6 to a server, from a link-local address | to the control side |
-//! | a ping or a Neighbour Solicitation for our address on the link | answered from the forwarding entry ([`gateway`]) |
-//! | Router Advertisement, Redirect, DHCPv6 to a client | dropped: the subscriber is neither router nor server here, unless it is the far end of a line of our own |
-//! | anything else from or to a link-local address, to a group, from no address | dropped: there is nobody on the link but us |
+//! | Router Solicitation from a link-local or unspecified address | to the control plane |
+//! | DHCPv6 to a server, from a link-local address | to the control plane |
+//! | Ping or Neighbour Solicitation for the gateway address | answered directly ([`gateway`]) |
+//! | Router Advertisement, Redirect, DHCPv6 to a client | dropped, except on a site-to-site tunnel |
+//! | Anything else with a link-local, multicast or unspecified address | dropped: no other host is on the link |
 //!
-//! The first next header alone is looked at: what hides behind extension headers falls under the last row, or leaves with a hop limit
-//! below 255, which no host takes for Neighbour Discovery.
+//! Only the first Next Header is examined. A message behind extension headers either matches the last row, or
+//! is forwarded with a hop limit below 255, which hosts reject for Neighbour Discovery.
 
 use std::net::Ipv6Addr;
 
@@ -22,21 +24,22 @@ const REDIRECT: u8 = 137;
 const DHCPV6_CLIENT_PORT: u16 = 546;
 const DHCPV6_SERVER_PORT: u16 = 547;
 
-/// For whom a packet of a subscriber is.
+/// Where an IPv6 packet from a subscriber is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Others: it may leave the link.
+    /// The packet may be forwarded beyond the link.
     Beyond,
-    /// The control side.
+    /// The packet goes to the control plane.
     Control,
-    /// Our address on the link. The source is not judged yet, if it is none of the link's.
+    /// The packet is for the gateway's link-local address. A source that is not link-local still has to be
+    /// validated.
     Gateway,
 }
 
-/// Judges a packet; `own` gives our address on its link.
+/// Classifies a packet. `own` returns the gateway's address on the link.
 ///
 /// # Errors
-/// The reason to drop it.
+/// The reason to drop the packet.
 pub fn judge(
     view: &View,
     source: Ipv6Addr,

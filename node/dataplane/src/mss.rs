@@ -1,12 +1,12 @@
-//! Clamping of the TCP maximum segment size (RFC 9293 §3.7.1) to what the session's MTU carries.
+//! Clamps the TCP maximum segment size (RFC 9293 §3.7.1) to fit the session's MTU.
 //!
-//! Done on SYN segments in both directions, in place; the MSS is lowered, never raised, and no option is added. IPv6
-//! segments behind extension headers are left alone: no host sends a SYN that way.
+//! SYN segments in both directions are modified in place. The MSS is only ever lowered, and no option is
+//! added. IPv6 segments with extension headers are not changed, because hosts do not send SYNs with them.
 
 use super::checksum;
 use super::ip::{IPV4_HEADER, IPV6_HEADER, TCP, View};
 
-/// Octets of a TCP header without options; where the checksum and the flags lie in it.
+/// Length of a TCP header without options, and the offsets of its checksum and flags.
 const TCP_HEADER: usize = 20;
 const TCP_CHECKSUM: usize = 16;
 const TCP_FLAGS: usize = 13;
@@ -17,7 +17,8 @@ const OPTION_NOP: u8 = 1;
 const OPTION_MSS: u8 = 2;
 const OPTION_MSS_LENGTH: usize = 4;
 
-/// Lowers the MSS option of a SYN to what fits into `mtu` octets. `view` is that of `packet`. Tells whether it did.
+/// Lowers the MSS option of a SYN to fit `mtu`. `view` is the parsed header of `packet`. Returns whether the
+/// packet was changed.
 pub fn clamp(packet: &mut [u8], view: &View, mtu: u16) -> bool {
     if view.protocol != TCP || view.later_fragment {
         return false;
@@ -53,7 +54,7 @@ fn clamp_segment(segment: &mut [u8], limit: u16) -> Option<()> {
     Some(())
 }
 
-/// Where the value of the MSS option lies in a TCP header.
+/// Returns the offset of the MSS option's value in a TCP header.
 fn find_mss(header: &[u8]) -> Option<usize> {
     let mut at = TCP_HEADER;
     loop {
@@ -104,7 +105,7 @@ mod tests {
         clamp(packet, &view, mtu)
     }
 
-    /// The MSS, after etherparse has checked the checksum.
+    /// Verifies the checksum with etherparse and returns the MSS.
     fn mss_of(packet: &[u8]) -> u16 {
         let sliced = SlicedPacket::from_ip(packet).expect("well formed");
         let Some(TransportSlice::Tcp(tcp)) = sliced.transport else {

@@ -1,5 +1,5 @@
-//! What the way to a LAC leaves for the packets inside: datagrams are never cut, for the nodes of a cluster share one source
-//! address, and the identifications of their fragments would collide.
+//! Calculates the inner MTU from the path MTU to a LAC. Outer datagrams of PPP sessions are never fragmented,
+//! because the nodes of a cluster share one source address and their fragment IDs would collide.
 
 use std::net::SocketAddr;
 
@@ -8,14 +8,14 @@ use holdfast_protocol::v3::Transport;
 use super::header::{DATA_HEADER, transport};
 use super::ip::{IPV4_HEADER, IPV6_HEADER};
 
-/// Of a way that nothing is known of, or that takes any datagram.
+/// Path MTU value that means unknown or unlimited.
 pub const UNLIMITED: u16 = u16::MAX;
 
 const UDP_HEADER: usize = 8;
 /// Address, Control and Protocol (RFC 1662 §3.1).
 pub const PPP_HEADER: usize = 4;
 
-/// Bytes in front of the L2TP header on the way to `peer`.
+/// Returns the length of the IP and UDP headers that precede the L2TP header in datagrams to `peer`.
 pub fn outer_headers(peer: &SocketAddr) -> usize {
     let ip = if peer.is_ipv4() { IPV4_HEADER } else { IPV6_HEADER };
     match transport(peer) {
@@ -24,13 +24,13 @@ pub fn outer_headers(peer: &SocketAddr) -> usize {
     }
 }
 
-/// Bytes in front of a subscriber's packet on the way to `peer`, in an L2TPv2 session without sequence numbers. For a
-/// particular session, see [`crate::Encapsulation::overhead`].
+/// Returns the encapsulation overhead in bytes of an unsequenced L2TPv2 session with `peer`. For a particular
+/// session, see [`crate::Encapsulation::overhead`].
 pub fn overhead(peer: &SocketAddr) -> u16 {
     (outer_headers(peer) + DATA_HEADER + PPP_HEADER) as u16
 }
 
-/// The largest packet inside, octets, where the way takes packets of `path` octets, `overhead` of them in front of it.
+/// Returns the largest inner packet that fits into the path MTU `path` with `overhead` bytes of headers.
 pub fn room(path: u16, overhead: u16) -> u16 {
     match path {
         UNLIMITED => UNLIMITED,

@@ -1,16 +1,19 @@
-//! Subscribers reach the internet, not us: this host, the other members, the routers beside them, the LACs and what the operator adds.
+//! Blocks subscriber traffic to the infrastructure: this host, the other members, their adjacent routers, the
+//! LACs and any networks that the operator adds.
 //!
-//! | a subscriber's packet for a protected address | |
+//! | Packet from a subscriber to a protected address | Action |
 //! |---|---|
-//! | for port 53 of a name server that his session was given | passes |
-//! | that an exception fits ([`Protected::new`]): a ping of the gateway, the portal | passes |
-//! | an answer: an echo reply, TCP with ACK or RST, an ICMP error about a packet that was sent to him | passes |
-//! | anything else | dropped |
+//! | To port 53 of a DNS server assigned to the session | forwarded |
+//! | Matches an exception ([`Protected::new`]), such as a gateway ping or the portal | forwarded |
+//! | A reply: echo reply, TCP with ACK or RST, ICMP error about a packet to the subscriber | forwarded |
+//! | Anything else | dropped |
 //!
-//! So nobody can open anything with us, while whoever works on one of our machines reaches a subscriber's router, and path MTU discovery
-//! works. What a session holds is not ours, whatever else is said of it.
+//! Subscribers therefore cannot open connections to these hosts, but an operator on one of them can reach a
+//! subscriber's router, and path MTU discovery works. A session's address or prefix overrides a protected
+//! prefix that is not more specific.
 //!
-//! Most packets go elsewhere, and one bit tells: the first half of an IPv4 address, or a hash of the first 32 bits of an IPv6 one.
+//! Most packets have other destinations, and one bitmap lookup rules them out. The bitmap is indexed by
+//! *region*: the upper 16 bits of an IPv4 address, or a hash of the upper 32 bits of an IPv6 address.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,32 +28,32 @@ use super::ip::{ICMP, ICMPV6, TCP, UDP, View};
 use super::routes::{AssignedMap, Routes};
 use super::table::Session;
 
-/// The port of name servers (RFC 1035 §4.2).
+/// The DNS port (RFC 1035 §4.2).
 const DOMAIN: u16 = 53;
 
-/// Bits that tell where protected addresses may be.
+/// Size of the bitmap of regions that may contain protected addresses.
 const REGIONS: usize = 1 << 16;
-/// Bits of an address by which its region is found.
+/// Number of leading address bits that determine the region.
 const REGION_BITS_V4: u8 = 16;
 const REGION_BITS_V6: u8 = 32;
 
-/// What no subscriber reaches. Never changed, only replaced.
+/// The addresses that subscribers must not reach. The set is immutable; an update replaces it.
 #[derive(Debug)]
 pub struct Protected {
     regions: Box<[u64]>,
-    /// A prefix of IPv6 is too short for a region.
+    /// Set if an IPv6 prefix spans several regions, so that every IPv6 address needs the full check.
     all_of_ipv6: bool,
-    /// Single addresses, with the length of a prefix that a session needs to have more right to them: a LAC may stand behind a subscriber, in
-    /// a network of his.
+    /// Protected host addresses, each with the prefix length that a session's route needs to override the
+    /// protection. That length is 0 for LACs, which may be inside a subscriber's network.
     singles: AssignedMap<u128, u8>,
-    /// The longest first, of IPv4 and of IPv6.
+    /// The IPv4 and the IPv6 prefixes, longest first.
     networks: [Vec<Network>; 2],
-    /// All but the LACs, as they were given.
+    /// All protected prefixes except the LAC addresses.
     nets: BTreeSet<IpNet>,
     open: Vec<Rule>,
 }
 
-/// A prefix as it is compared.
+/// A prefix in the form used for matching.
 #[derive(Clone, Copy, Debug)]
 struct Network {
     bits: u128,
@@ -65,7 +68,7 @@ impl Default for Protected {
 }
 
 impl Protected {
-    /// These networks and LACs, but for what one of the rules of `open` fits, which all permit.
+    /// Protects `nets` and `lacs`, except for packets that match one of the permit rules in `open`.
     pub fn new(
         nets: impl IntoIterator<Item = IpNet>,
         lacs: impl IntoIterator<Item = IpAddr>,
@@ -108,15 +111,15 @@ impl Protected {
         }
     }
 
-    /// Whether the address may be protected. One that is not said so is not.
+    /// Quickly checks whether the address may be protected. There are no false negatives.
     #[inline]
     pub fn may_cover(&self, address: IpAddr) -> bool {
         let region = region(address);
         self.regions[region / 64] >> (region % 64) & 1 == 1 || self.all_of_ipv6 && address.is_ipv6()
     }
 
-    /// Where [`Self::may_cover`] holds, for the fast path: a bit for each part of the address space, 64 in a word, and behind them a word that is
-    /// not zero if any address of IPv6 that may leave a link could be protected.
+    /// Returns the region bitmap of [`Self::may_cover`] for the XDP program, in 64-bit words. One more word
+    /// follows, which is non-zero if every routable IPv6 address needs the full check.
     pub fn regions(&self) -> impl Iterator<Item = u64> {
         const FIRST_OF_LINKS: u128 = 0xfe << 120;
         let is_wide = |net: &&Network| net.length < REGION_BITS_V6 && net.bits < FIRST_OF_LINKS;
@@ -124,7 +127,7 @@ impl Protected {
         self.regions.iter().copied().chain([u64::from(all_of_ipv6)])
     }
 
-    /// All that is protected, for the fast path: the bits and the length of each prefix, with IPv4 mapped into IPv6.
+    /// Returns the bits and length of every protected prefix for the XDP program, with IPv4 mapped into IPv6.
     pub fn prefixes(&self) -> BTreeSet<(u128, u8)> {
         const MAPPED_BITS: u8 = 96;
         let [v4, v6] = &self.networks;
@@ -135,12 +138,12 @@ impl Protected {
             .collect()
     }
 
-    /// All that is protected but the LACs, who may stand behind a subscriber.
+    /// Returns all protected prefixes except the LAC addresses, which may be inside a subscriber's network.
     pub fn nets(&self) -> &BTreeSet<IpNet> {
         &self.nets
     }
 
-    /// The length of the prefix by which an address is protected.
+    /// Returns the length of the longest protected prefix that covers `address`.
     fn covering(&self, address: IpAddr) -> Option<u8> {
         let bits = bits(address);
         let single = self.singles.get(&bits).copied();
@@ -152,12 +155,13 @@ impl Protected {
         net.map(|net| net.length).or(single)
     }
 
-    /// Whether the packet of a subscriber is not to leave. `routes`: who holds what.
+    /// Returns whether a subscriber's packet must be dropped. `routes` holds the addresses and prefixes of
+    /// all sessions.
     pub fn stops(&self, routes: &Routes, session: &Session, view: &View, packet: &[u8]) -> bool {
         let Some(length) = self.covering(view.destination) else {
             return false;
         };
-        // The more specific one has it, and of two alike the subscriber.
+        // The more specific prefix wins. On a tie, the subscriber's route wins.
         if routes.has_longer(view.destination, length.saturating_sub(1)) {
             return false;
         }
@@ -182,7 +186,7 @@ impl Network {
     }
 }
 
-/// IPv4 as IPv6 has it, so that no address of the one is one of the other.
+/// Returns the address as 128 bits. IPv4 is mapped into IPv6, so that the families do not collide.
 fn bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => 0xffff << 32 | u128::from(address.to_bits()),
@@ -190,11 +194,12 @@ fn bits(address: IpAddr) -> u128 {
     }
 }
 
-/// The region of an address, which those of a longer prefix than [`REGION_BITS_V4`] or [`REGION_BITS_V6`] share.
+/// Returns the region of an address. It depends only on the first [`REGION_BITS_V4`] or [`REGION_BITS_V6`]
+/// bits.
 fn region(address: IpAddr) -> usize {
     match address {
         IpAddr::V4(address) => (address.to_bits() >> 16) as usize,
-        // 2^32 divided by the golden ratio scatters neighbours.
+        // Fibonacci hashing (2^32 divided by the golden ratio) spreads adjacent prefixes.
         IpAddr::V6(address) => (((address.to_bits() >> 96) as u32).wrapping_mul(0x9e37_79b9) >> 16) as usize,
     }
 }
@@ -207,7 +212,8 @@ fn regions_of(net: &IpNet) -> std::ops::Range<usize> {
     }
 }
 
-/// All fragments of what is asked pass.
+/// Returns whether the packet is a query, or any later TCP or UDP fragment, for one of the session's DNS
+/// servers.
 fn asks_name_server(session: &Session, flow: &Flow) -> bool {
     let asks = match flow.transport {
         Transport::Elsewhere => matches!(flow.protocol, TCP | UDP),
@@ -216,7 +222,8 @@ fn asks_name_server(session: &Session, flow: &Flow) -> bool {
     asks && session.shared.has_name_server(flow.destination)
 }
 
-/// Later fragments are none: they would fill the memory in which the kernel joins those of the LACs.
+/// Returns whether the packet is a reply to traffic from the protected host. Non-initial fragments never
+/// qualify: they could fill the kernel's reassembly memory, which datagrams from LACs need.
 fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool {
     match (flow.transport, flow.protocol) {
         (Transport::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
@@ -232,7 +239,7 @@ fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool
     }
 }
 
-/// Source and destination of a packet of which no more than the beginning is there.
+/// Returns the source and destination of the truncated packet that an ICMP error quotes.
 fn ends(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
     match packet.first()? >> 4 {
         4 => {
@@ -272,7 +279,8 @@ mod tests {
             .unwrap_or_else(|_| panic!("{text}"))
     }
 
-    /// Two subscribers: one with a name server of ours, IPv6 and a network, and one with an address that is said to be ours.
+    /// Builds a table with two subscribers. The first has a protected DNS server, IPv6 and a routed network.
+    /// The second has an address that a test also lists as protected.
     fn table() -> ForwardingTable {
         let mut table = ForwardingTable::new(&[]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
@@ -385,7 +393,7 @@ mod tests {
         for (from, to, expected) in [
             (HOST, SUBSCRIBER, false),
             (HOST, [10, 8, 0, 1], false),
-            // Such as a datagram of ours to a LAC: its way would seem to take less.
+            // An error about a datagram to a LAC could falsely lower the path MTU.
             (HOST, [198, 51, 100, 1], true),
             (SERVER, SUBSCRIBER, true),
         ] {
@@ -416,7 +424,7 @@ mod tests {
         );
         for (address, expected) in [
             ([100, 64, 0, 10], false),
-            // Of a network of his, longer than ours and shorter.
+            // Inside the subscriber's /16, which overrides the protected /8 but not the longer prefixes.
             ([10, 8, 7, 7], false),
             ([10, 8, 1, 1], true),
             ([10, 8, 9, 9], true),

@@ -1,4 +1,4 @@
-//! Which session an address of a subscriber belongs to: single IPv4 addresses and longest prefixes.
+//! Maps subscriber addresses to sessions, by exact IPv4 address or by longest prefix match.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -9,9 +9,9 @@ use ipnet::IpNet;
 
 use super::split_map::SplitMap;
 
-/// Hashes keys that a stranger cannot choose: ids and addresses that this cluster assigns.
+/// A fast hasher for keys that an attacker cannot choose: the IDs and addresses that this cluster assigns.
 ///
-/// One multiplication (Fibonacci hashing) instead of SipHash: the lookup is made for each packet.
+/// It uses one multiplication (Fibonacci hashing) instead of SipHash, because every packet needs a lookup.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct AssignedHasher(u64);
 
@@ -20,7 +20,7 @@ const FIBONACCI: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Hasher for AssignedHasher {
     fn finish(&self) -> u64 {
-        // The map takes its bucket from the low bits and the product is best mixed in the high ones.
+        // The map selects the bucket by the low bits, but the product's high bits are mixed best.
         self.0.rotate_left(26)
     }
     fn write(&mut self, octets: &[u8]) {
@@ -43,11 +43,11 @@ impl Hasher for AssignedHasher {
 /// Makes an [`AssignedHasher`].
 pub type Assigned = BuildHasherDefault<AssignedHasher>;
 
-/// A map with assigned keys.
+/// A hash map whose keys an attacker cannot choose. See [`AssignedHasher`].
 pub type AssignedMap<K, V> = HashMap<K, V, Assigned>;
 
-/// Of sessions with the same prefix the lowest has it: its metric, when the session opened, and its ids, so that every node finds
-/// the same.
+/// The preference among sessions with the same prefix; the lowest wins. It compares the metric, the opening
+/// time (newest first) and the IDs, so that every node picks the same session.
 pub type Rank = (u32, Reverse<u64>, u32);
 
 /// The session that has a prefix. Packed like [`Network`], because every forwarding table has several for each session.
@@ -66,7 +66,7 @@ struct Network(u128);
 #[derive(Debug, Default)]
 struct Prefixes {
     by_length: Vec<(u8, SplitMap<Network, Held>)>,
-    /// Who would have a prefix if it were not another's; few are asked for twice.
+    /// Backup routes: other sessions with the same prefix but a worse rank. They are rare.
     rivals: BTreeMap<(u8, u128), Vec<Held>>,
 }
 
@@ -94,7 +94,8 @@ impl Prefixes {
         }
     }
 
-    /// Takes the prefix from `session`, for the best of those who wait for it; or `session` waits no longer.
+    /// Removes the route of `session` for a prefix. If that route was active, the best backup route replaces
+    /// it.
     fn remove(&mut self, length: u8, network: u128, session: u32) {
         let next = self.next_rival(length, network, session);
         let Ok(at) = self.by_length.binary_search_by(|(other, _)| length.cmp(other)) else {
@@ -120,7 +121,7 @@ impl Prefixes {
         }
     }
 
-    /// The best of those who wait for a prefix, after `session` has ceased to.
+    /// Removes `session` from a prefix's backup routes, and returns the best remaining one.
     fn next_rival(&mut self, length: u8, network: u128, session: u32) -> Option<Held> {
         self.forget_rival(length, network, session);
         let waiting = self.rivals.get(&(length, network))?;
@@ -140,7 +141,7 @@ impl Prefixes {
         self.find_longer(address, width, None)
     }
 
-    /// The same among prefixes that are longer than `than`.
+    /// Finds the longest match among the prefixes that are longer than `than`.
     fn find_longer(&self, address: u128, width: u8, than: Option<u8>) -> Option<u32> {
         let mut longer = self
             .by_length
@@ -153,7 +154,7 @@ impl Prefixes {
     }
 }
 
-/// Addresses and prefixes to sessions (by index).
+/// The routing table from addresses and prefixes to session indexes.
 #[derive(Debug, Default)]
 pub struct Routes {
     hosts: SplitMap<u32, u32>,
@@ -162,19 +163,19 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// Gives the address to `session`; the last one to ask has it.
+    /// Routes `address` to `session`, replacing any previous session.
     pub fn insert_host(&mut self, address: Ipv4Addr, session: u32) {
         self.hosts.insert(address.to_bits(), session);
     }
 
-    /// Takes the address from `session`; an address that has gone to another session stays there.
+    /// Removes the route for `address`, unless it now points to another session.
     pub fn remove_host(&mut self, address: Ipv4Addr, session: u32) {
         if self.hosts.get(&address.to_bits()) == Some(&session) {
             self.hosts.remove(&address.to_bits());
         }
     }
 
-    /// Gives the prefix to `session`, or to whoever of those that asked for it has the lowest rank.
+    /// Adds a route for `prefix`. If several sessions have the prefix, the lowest rank wins.
     pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: Rank) {
         let new = Held { session, rank };
         match prefix.trunc() {
@@ -187,7 +188,7 @@ impl Routes {
         }
     }
 
-    /// Takes the prefix from `session`; the next in rank has it then.
+    /// Removes the route of `session` for `prefix`. The session with the next rank takes over.
     pub fn remove_prefix(&mut self, prefix: IpNet, session: u32) {
         match prefix.trunc() {
             IpNet::V4(net) => {
@@ -205,7 +206,7 @@ impl Routes {
         self.hosts.get(&address.to_bits()).copied()
     }
 
-    /// The session that has just this prefix.
+    /// Returns the session that has exactly this prefix.
     pub fn holder(&self, prefix: IpNet) -> Option<u32> {
         let (prefixes, network) = match prefix.trunc() {
             IpNet::V4(net) => (&self.prefixes_v4, net.network().to_bits().into()),
@@ -216,7 +217,7 @@ impl Routes {
         networks.get(&Network(network)).map(|held| held.session)
     }
 
-    /// Whether somebody has `address`, or a longer prefix with it than one of `length`.
+    /// Returns whether a host route, or a prefix longer than `length`, matches `address`.
     pub fn has_longer(&self, address: IpAddr, length: u8) -> bool {
         match address {
             IpAddr::V4(address) => {

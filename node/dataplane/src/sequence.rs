@@ -1,57 +1,59 @@
 //! Sequence numbers of data messages (RFC 2661 §5.4).
 //!
-//! Sending: a session whose LAC required sequencing (AVP 39) numbers every data message. The numbers come in blocks of
-//! [`BLOCK`] that the session table has committed, so that a node which takes over can begin behind all of them. When
-//! half of the last block is used the next one is asked for; when none is left the packet is dropped, never numbered
-//! twice. In a cluster the owner of the session's group alone gives numbers: every node knows what is committed, and two
-//! that drew from one block would draw the same.
+//! **Sending.** If the LAC requires sequencing (AVP 39), every data message carries an Ns. The session table
+//! commits these numbers in blocks of [`BLOCK`], so that after a failover the new owner can start beyond all
+//! of them. The next block is requested when half of the last one is used. If no number is left, the packet
+//! is dropped; a number is never used twice. Only the owner of the session's group assigns numbers, because
+//! two nodes that used the same committed block would send duplicates.
 //!
-//! Receiving: the algorithm of RFC 3931 Appendix C without a reordering delay. An old number is dropped; a run of
-//! [`RESYNC_RUN`] old numbers that follow each other means that the peer has begun anew, and we follow. Each node judges
-//! what reaches it by itself: the LAC's router keeps a tunnel's datagrams together, and one that comes by another node, late,
-//! is at worst user data out of order.
+//! **Receiving.** This is the algorithm of RFC 3931 Appendix C without a reordering delay. A message with an
+//! old number is dropped. [`RESYNC_RUN`] consecutive old numbers mean that the peer has restarted its
+//! sequence, and the receiver resynchronises. Each node checks independently: the LAC's router sends a
+//! tunnel's datagrams to one node, and a late one through another node at worst reorders user data.
 
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use holdfast_protocol::v3::SEQUENCE_NUMBERS;
 
-/// Numbers in one committed block.
+/// Number of sequence numbers in one committed block.
 pub const BLOCK: u64 = 4096;
 
-/// The same for an Ethernet pseudowire, which sends far more frames. A successor skips at most one and a half blocks, and a
-/// receiver accepts a jump of 32.
+/// Block size for Ethernet pseudowires, which send far more frames. A new owner skips at most one and a half
+/// blocks, and a receiver accepts a jump of 32 blocks.
 pub const ETHERNET_BLOCK: u64 = 1 << 18;
 
-/// Consecutive old numbers after which the receiver follows the sender.
+/// Number of consecutive old sequence numbers after which the receiver resynchronises.
 pub const RESYNC_RUN: u8 = 5;
 
-/// The Ns of one direction of one session, drawn by the shard of its tunnel.
+/// The send sequence number (Ns) of one session.
 ///
-/// Counted without wrapping; the wire carries the low 16 bits, or 24 in L2TPv3. One thread, which follows the session table, says what is
-/// committed and whether the numbers are given here; another draws.
+/// The counter does not wrap; the wire carries its low 16 bits, or 24 in L2TPv3. The session table's thread
+/// sets the committed limit and whether this node assigns numbers. The shard of the session's tunnel takes
+/// the numbers.
 #[derive(Debug, Default)]
 pub struct SendSequence {
     next: AtomicU64,
-    /// The end of what may be drawn here; 0 while another node gives the numbers.
+    /// Exclusive upper bound of the numbers that this node may use; 0 while another node assigns them.
     limit: AtomicU64,
-    /// The end of what is committed, for whomever.
+    /// Exclusive upper bound of the numbers committed for any node.
     committed: AtomicU64,
     asked: AtomicU64,
     here: AtomicBool,
 }
 
-/// A number drawn, and what to do besides.
+/// The next sequence number, and whether to request another block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drawn {
-    /// `None` if no committed number is left: the packet must not leave.
+    /// `None` if no committed number is left. The packet must then not be sent.
     pub ns: Option<u32>,
-    /// The control side is to be asked once to commit the block that begins here.
+    /// If set, the caller must ask the control plane to commit the block that starts at this number. It is
+    /// set once per block.
     pub ask: Option<u64>,
 }
 
 impl SendSequence {
-    /// Given here, and those from `next` up to `limit`, not included, are committed and unused.
+    /// Creates a sequence that this node assigns, with `next..limit` committed and unused.
     pub fn new(next: u64, limit: u64) -> Self {
         Self {
             next: AtomicU64::new(next),
@@ -62,7 +64,8 @@ impl SendSequence {
         }
     }
 
-    /// Another node gives the numbers, or nobody yet; those below `committed` are committed, and may be used up.
+    /// Creates a sequence that this node does not assign. All numbers below `committed` may already have been
+    /// used.
     pub fn elsewhere(committed: u64) -> Self {
         Self {
             next: AtomicU64::new(committed),
@@ -73,8 +76,8 @@ impl SendSequence {
         }
     }
 
-    /// All numbers below `committed` are committed, for the use of whoever gives them at this point of the log. An older
-    /// grant that arrives late changes nothing.
+    /// Records that all numbers below `committed` are committed for the node that assigns them at this point
+    /// in the Raft log. An older grant that arrives late has no effect.
     pub fn grant(&self, committed: u64) {
         self.committed.fetch_max(committed, Relaxed);
         if self.here.load(Relaxed) {
@@ -82,38 +85,39 @@ impl SendSequence {
         }
     }
 
-    /// From now on the numbers are given here, behind all that are committed: whoever gave them before may have used those.
+    /// Starts assigning numbers on this node. Skips all committed numbers, because the previous owner may
+    /// have used them.
     pub fn begin_here(&self) {
         let committed = self.committed.load(Relaxed);
         self.next.fetch_max(committed, Relaxed);
         self.asked.store(0, Relaxed);
-        // Whoever finds this limit finds the number to begin with, too.
+        // Release ordering: a thread that sees this limit also sees the new `next`.
         self.limit.store(committed, Release);
         self.here.store(true, Relaxed);
     }
 
-    /// From now on another node gives the numbers. Who is drawing one at this moment gets it from what was granted before.
+    /// Stops assigning numbers on this node. A concurrent draw can still get a number from an earlier grant.
     pub fn end_here(&self) {
         self.here.store(false, Relaxed);
         self.limit.store(0, Release);
     }
 
-    /// Whether this node gives the numbers.
+    /// Returns whether this node assigns the numbers.
     pub fn is_here(&self) -> bool {
         self.here.load(Relaxed)
     }
 
-    /// Whether the numbers are given here, and none is left.
+    /// Returns whether this node assigns the numbers and has none left.
     pub fn is_used_up(&self) -> bool {
         self.is_here() && self.next.load(Relaxed) >= self.limit.load(Relaxed)
     }
 
-    /// The committed end.
+    /// Returns the exclusive upper bound of the committed numbers.
     pub fn committed(&self) -> u64 {
         self.committed.load(Relaxed)
     }
 
-    /// Draws the next number. There is none, and nothing to ask for, where another node gives them.
+    /// Takes the next number. Returns neither a number nor a request if another node assigns them.
     pub fn draw(&self) -> Drawn {
         self.draw_from(BLOCK)
     }
@@ -135,16 +139,18 @@ impl SendSequence {
         }
     }
 
-    /// The question could not be delivered: the next draw asks again.
+    /// Makes the next draw repeat the request for a block, because the last one could not be delivered.
     pub fn ask_again(&self) {
         self.asked.store(0, Relaxed);
     }
 }
 
-/// Judges the numbers of received data messages. Lives in the forwarding table of the tunnel's shard.
+/// Checks the sequence numbers of received data messages. It is stored in the forwarding table of the
+/// tunnel's shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReceiveSequence<N = u16> {
-    /// After a takeover any number may come first. An `Option` would make a session larger than a cache line.
+    /// False until the first message, which can have any number after a failover. An `Option` would make a
+    /// session larger than a cache line.
     has_begun: bool,
     expected: N,
     old_next: N,
@@ -153,9 +159,9 @@ pub struct ReceiveSequence<N = u16> {
 
 /// A sequence number that wraps: `u16` in L2TPv2, and a `u32` with 24 bits in L2TPv3.
 pub trait Number: Copy + PartialEq {
-    /// The number after it.
+    /// Returns the following number.
     fn next(self) -> Self;
-    /// Whether it is in the half of all numbers that begins with `other`.
+    /// Returns whether `self` is at or after `other` in serial number arithmetic.
     fn is_from(self, other: Self) -> bool;
 }
 
@@ -180,7 +186,7 @@ impl Number for u32 {
 }
 
 impl<N: Number> ReceiveSequence<N> {
-    /// Whether the data message numbered `ns` passes.
+    /// Returns whether to accept the data message with sequence number `ns`.
     pub fn accept(&mut self, ns: N) -> bool {
         let ahead = !self.has_begun || ns.is_from(self.expected);
         if !ahead && !self.follows_old(ns) {
@@ -191,7 +197,7 @@ impl<N: Number> ReceiveSequence<N> {
         true
     }
 
-    /// Counts the run of old numbers; true when it is long enough to believe the sender.
+    /// Counts consecutive old numbers, and returns `true` when there are enough to resynchronise.
     fn follows_old(&mut self, ns: N) -> bool {
         let continues = self.old_run > 0 && ns == self.old_next;
         self.old_run = if continues { self.old_run + 1 } else { 1 };
@@ -227,7 +233,7 @@ mod tests {
         );
     }
 
-    /// The numbers of one session at three nodes that follow the same log: owned by the first, the second, the first again.
+    /// Three nodes apply the same log. Ownership moves from the first to the second and back.
     #[test]
     fn no_number_is_given_by_two_nodes_or_twice_by_one() {
         let nodes = [0; 3].map(SendSequence::elsewhere);

@@ -1,4 +1,4 @@
-//! A vector with holes: values keep their index, freed places are used again.
+//! A slab: a vector in which values keep their index and freed slots are reused.
 
 /// Marks "no index" in flat arrays of `u32`.
 pub const NONE: u32 = u32::MAX;
@@ -25,7 +25,7 @@ impl<T> Slab<T> {
         self.places.iter().flatten()
     }
 
-    /// With room for so many before it grows.
+    /// Creates a slab that holds `values` values without reallocating.
     pub fn with_capacity(values: usize) -> Self {
         Self {
             places: Vec::with_capacity(values),
@@ -44,7 +44,7 @@ impl<T> Slab<T> {
         index
     }
 
-    /// Takes the value out; the index may be given to another.
+    /// Removes and returns the value. Its index may be reused.
     pub fn remove(&mut self, index: u32) -> Option<T> {
         let value = self.places.get_mut(index as usize)?.take()?;
         self.free.push(index);
@@ -56,7 +56,7 @@ impl<T> Slab<T> {
         self.places.get(index as usize)?.as_ref()
     }
 
-    /// The value at `index`, to change.
+    /// Returns a mutable reference to the value at `index`.
     pub fn get_mut(&mut self, index: u32) -> Option<&mut T> {
         self.places.get_mut(index as usize)?.as_mut()
     }

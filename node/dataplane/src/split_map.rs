@@ -10,7 +10,8 @@ use super::routes::{Assigned, AssignedMap};
 
 const PARTS: usize = 48;
 
-/// See the module. The keys must be assigned, as for [`AssignedMap`].
+/// A hash map split into parts that resize independently. As for [`AssignedMap`], an attacker must not be
+/// able to choose the keys.
 #[derive(Debug)]
 pub struct SplitMap<K, V>([AssignedMap<K, V>; PARTS]);
 

@@ -1,8 +1,8 @@
-//! The forwarding table of one shard: flat, owned by its thread, changed only by [`TableUpdate`]s.
+//! The forwarding table of one shard. Its packet thread owns it, and only [`TableUpdate`]s change it.
 //!
-//! Tunnels are found by index in an array of all 65 536 ids. Sessions are found by a hash of both ids, as their ids are
-//! random and sparse: an array of pages would cost up to 1 KiB a session. With four shards a session costs each of them
-//! about 200 octets, its counters and its part of its tunnel included.
+//! Tunnels are looked up in an array of all 65,536 IDs. Sessions are looked up by a hash of both IDs, because
+//! session IDs are random and sparse: a paged array would cost up to 1 KiB per session. With four shards, a
+//! session takes about 200 bytes per shard, including its counters and its share of the tunnel.
 
 mod updates;
 
@@ -27,18 +27,18 @@ use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
 use super::split_map::SplitMap;
 
-/// The least that a subscriber's link must carry, octets (RFC 791 §3.2). A smaller MTU is taken for this one.
+/// The minimum MTU of a subscriber's link in bytes (RFC 791 §3.2). A smaller MTU is raised to this value.
 pub const MIN_MTU: u16 = 68;
 
-/// The number of a session's filters, if it has none.
+/// The filter set ID of a session without filters.
 pub const NO_FILTERS: u16 = 0;
 
 const TUNNEL_IDS: usize = 1 << 16;
 
-/// A tunnel as forwarding sees it.
+/// The forwarding state of a tunnel.
 #[derive(Debug)]
 pub struct Tunnel {
-    /// Our id.
+    /// The local tunnel ID.
     pub id: TunnelId,
     /// See [`TunnelEntry::peer`].
     pub peer: SocketAddr,
@@ -48,7 +48,7 @@ pub struct Tunnel {
     pub is_v3: bool,
     /// See [`TunnelEntry::shared`].
     pub shared: Arc<TunnelShared>,
-    /// What IPsec demands of its datagrams.
+    /// The IPsec protection that the tunnel's datagrams must have.
     pub protection: Protection,
     ipsec: Option<Mode>,
     is_dialled: bool,
@@ -64,17 +64,16 @@ impl Tunnel {
     }
 }
 
-/// A session as forwarding sees it.
+/// The forwarding state of a session.
 #[derive(Debug)]
 pub struct Session {
     /// Index of its tunnel, of which there are fewer than 65,536.
     tunnel: u16,
-    /// Our id.
+    /// The local session ID.
     pub id: SessionId,
     /// The peer's IDs in L2TPv2. For L2TPv3, see [`ForwardingTable::encapsulation`].
     peer: Option<SessionIds>,
-    /// The largest IP packet, octets, that gets to the subscriber whole: [`SessionEntry::mtu`], or less where the way to his LAC has no
-    /// room.
+    /// The effective MTU in bytes: [`SessionEntry::mtu`], or less if the path MTU to the LAC requires it.
     pub mtu: u16,
     /// See [`SessionEntry::open`].
     pub open: bool,
@@ -88,7 +87,7 @@ pub struct Session {
     pub encrypted: bool,
     /// See [`SessionEntry::filters`].
     pub filters: u16,
-    /// Whether [`SessionEntry::limits`] hold the session to anything: they stand in `shared`.
+    /// Whether the session has any [`SessionEntry::limits`]. The limits themselves are stored in `shared`.
     pub limited: bool,
     /// See [`SessionEntry::magics`].
     pub magics: Magics,
@@ -100,7 +99,8 @@ pub struct Session {
     pub routes: Box<[IpNet]>,
     /// See [`SessionEntry::shared`].
     pub shared: Arc<SessionShared>,
-    /// Where the session stands in its tunnel's list, which has one for each id at most.
+    /// The session's index in its tunnel's list. It fits 16 bits because the list has at most one entry per
+    /// session ID.
     place: u16,
 }
 
@@ -110,12 +110,12 @@ impl Session {
         self.sequencing || self.encrypted
     }
 
-    /// The rate to the subscriber.
+    /// Returns the downstream rate limit.
     pub fn down_limit(&self) -> Option<Limit> {
         self.limited.then(|| self.shared.buckets.down.limit()).flatten()
     }
 
-    /// The rate from the subscriber.
+    /// Returns the upstream rate limit.
     pub fn up_limit(&self) -> Option<Limit> {
         self.limited.then(|| self.shared.buckets.up.limit()).flatten()
     }
@@ -127,12 +127,12 @@ impl Session {
             .flatten()
     }
 
-    /// Our address on the session's IPv6 link.
+    /// Returns the LNS's link-local address on the session's IPv6 link.
     pub fn gateway(&self) -> Ipv6Addr {
         Ipv6Addr::from(0xfe80 << 112 | u128::from(self.shared.interface_id()))
     }
 
-    /// Whether `address` is the subscriber's, or of a network behind him.
+    /// Returns whether `address` is the subscriber's own or is in one of its routed networks.
     pub fn owns(&self, address: IpAddr) -> bool {
         self.has_address(address) || self.routes.iter().any(|route| route.contains(&address))
     }
@@ -149,7 +149,8 @@ pub(crate) struct Wire {
     pub(crate) receive: ReceiveSequence<u32>,
 }
 
-/// `tunnel` is called only in L2TPv3, so that a packet of L2TPv2 does not pay for the lookup.
+/// Returns a session's encapsulation. `tunnel` is called only for L2TPv3, so that L2TPv2 packets avoid that
+/// lookup.
 #[inline]
 fn encapsulation(
     wires: &AssignedMap<u32, Wire>,
@@ -162,7 +163,7 @@ fn encapsulation(
     }
 }
 
-/// All tunnels, sessions and routes, as one shard knows them.
+/// One shard's copy of all tunnels, sessions and routes.
 #[derive(Debug)]
 pub struct ForwardingTable {
     tunnel_index: Box<[u32]>,
@@ -175,10 +176,11 @@ pub struct ForwardingTable {
     protected: Arc<Protected>,
     ipsec: Ipsec,
     ciphers: Ciphers,
-    /// By both IDs, one for each session without `peer`.
+    /// Additional state of each L2TPv3 session, keyed by tunnel and session ID.
     wires: AssignedMap<u32, Wire>,
     circuits: Circuits,
-    /// Key and index of the session that was last looked up for a datagram: a burst of one session costs one look-up.
+    /// Caches the key and index of the last session looked up, so that a burst from one session needs only
+    /// one lookup.
     last: Option<(u32, u32)>,
 }
 
@@ -202,7 +204,7 @@ impl ForwardingTable {
         }
     }
 
-    /// The tunnel with our id `tunnel` as a header carries it.
+    /// Looks up a tunnel by its local ID.
     pub fn tunnel(&self, tunnel: u16) -> Option<&Tunnel> {
         self.tunnels.get(self.tunnel_index[usize::from(tunnel)])
     }
@@ -219,13 +221,13 @@ impl ForwardingTable {
             .expect("a tunnel outlives its sessions")
     }
 
-    /// How frames go to the peer of a session.
+    /// Returns the encapsulation for frames to the session's peer.
     #[inline]
     pub fn encapsulation(&self, session: &Session) -> Encapsulation {
         encapsulation(&self.wires, session, || self.tunnel_of(session).id)
     }
 
-    /// Whether the session's peer takes frames; see [`Encapsulation::is_active`].
+    /// Returns whether the session's peer accepts frames; see [`Encapsulation::is_active`].
     #[inline]
     pub fn is_active(&self, session: &Session) -> bool {
         self.encapsulation(session).is_active()
@@ -255,7 +257,7 @@ impl ForwardingTable {
         self.wires.get_mut(&key(tunnel, session))
     }
 
-    /// The sessions of the tunnel with our id `tunnel`.
+    /// Returns the sessions of the tunnel with the local ID `tunnel`.
     pub fn sessions_of(&self, tunnel: u16) -> impl Iterator<Item = &Session> {
         let sessions = self.tunnel(tunnel).map(|tunnel| &tunnel.sessions[..]);
         sessions
@@ -264,12 +266,12 @@ impl ForwardingTable {
             .map(|index| self.session(*index))
     }
 
-    /// The index of a session by both our ids as a header carries them.
+    /// Looks up a session's index by its local tunnel and session IDs.
     pub fn find_session(&self, tunnel: u16, session: u16) -> Option<u32> {
         self.session_index.get(&key(tunnel, session)).copied()
     }
 
-    /// As [`ForwardingTable::find_session`], at next to no cost if it is the same as before.
+    /// Like [`ForwardingTable::find_session`], but caches the last result.
     pub fn find_session_again(&mut self, tunnel: u16, session: u16) -> Option<u32> {
         let key = key(tunnel, session);
         match self.last {
@@ -282,18 +284,18 @@ impl ForwardingTable {
         }
     }
 
-    /// The session at an index that this table gave, with no update in between.
+    /// Returns the session at `index`. The index must come from this table, with no update since.
     pub fn session(&self, index: u32) -> &Session {
         self.sessions
             .get(index)
             .expect("indexes come from this table and no update lies between")
     }
 
-    /// The filters of that session.
+    /// Returns the filters of the session at `index`.
     pub fn filters(&self, index: u32) -> Option<&FilterSet> {
         match self.session(index).filters {
             NO_FILTERS => None,
-            // A number that was never told lets nothing pass.
+            // An unknown filter set denies everything.
             number => Some(
                 self.filters
                     .get(&number.into())
@@ -302,7 +304,7 @@ impl ForwardingTable {
         }
     }
 
-    /// Like [`ForwardingTable::session`], to change.
+    /// Mutable variant of [`ForwardingTable::session`].
     pub fn session_mut(&mut self, index: u32) -> &mut Session {
         self.sessions
             .get_mut(index)
@@ -319,7 +321,7 @@ impl ForwardingTable {
         self.with_cipher(index).map(|(_, cipher, _)| cipher)
     }
 
-    /// As [`Self::cipher`], with the session and this thread's debt.
+    /// Like [`Self::cipher`], but also returns the session and this thread's key search budget.
     pub(crate) fn with_cipher(&mut self, index: u32) -> Option<(&Session, &mut Cipher, &mut Debt)> {
         let session = self.sessions.get(index)?;
         let (cipher, debt) = self
@@ -333,12 +335,12 @@ impl ForwardingTable {
         self.routes.find(destination)
     }
 
-    /// Who holds what.
+    /// Returns the routes to all sessions.
     pub fn routes(&self) -> &Routes {
         &self.routes
     }
 
-    /// What no subscriber reaches.
+    /// Returns the addresses that subscribers must not reach.
     pub fn protected(&self) -> &Protected {
         &self.protected
     }
@@ -348,8 +350,8 @@ impl ForwardingTable {
         &self.ipsec
     }
 
-    /// Whether packets from `source` may come from this session (S-99). Where a network behind one subscriber holds the address of another,
-    /// it is the other's alone.
+    /// Returns whether the session may use the source address `source` (S-99). If a subscriber's routed
+    /// network contains another subscriber's address, only the latter may use it.
     pub fn may_send_from(&self, session: &Session, source: IpAddr) -> bool {
         if session.has_address(source) {
             return true;
@@ -359,7 +361,7 @@ impl ForwardingTable {
         longest.is_some_and(|length| !self.routes.has_longer(source, length))
     }
 
-    /// Whether `address` is a tunnel endpoint of ours.
+    /// Returns whether `address` is a local tunnel endpoint.
     pub fn is_endpoint(&self, address: IpAddr) -> bool {
         self.endpoints.has_address(address)
     }

@@ -1,6 +1,7 @@
-//! From the LAC: what a received datagram is and where it goes (RFC 2661 §3.1, §5.4; RFC 1661 §2).
+//! Upstream packet processing: validates a datagram from a LAC and decides where it goes
+//! (RFC 2661 §3.1, §5.4; RFC 1661 §2).
 //!
-//! A peer is never answered from here: what cannot be used is dropped and counted.
+//! This module never replies to a peer. Invalid datagrams are dropped and counted.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -19,79 +20,81 @@ use super::mppe;
 use super::mss;
 use super::table::ForwardingTable;
 
-/// PPP protocol numbers of user data; everything else but an LCP echo goes to the control side.
+/// PPP protocol numbers of user data. All other protocols, except LCP echoes, go to the control plane.
 pub const PPP_IPV4: u16 = 0x0021;
 /// See [`PPP_IPV4`].
 pub const PPP_IPV6: u16 = 0x0057;
-/// The same, encrypted (RFC 3078 §3).
+/// PPP protocol number of MPPE-encrypted user data (RFC 3078 §3).
 pub const PPP_MPPE: u16 = 0x00fd;
 
-/// The protocols of control from here on (RFC 1661 §2).
+/// Protocol numbers from this value up are control protocols (RFC 1661 §2).
 const PPP_FIRST_CONTROL: u16 = 0x8000;
-/// The code by which a peer begins each of them: Configure-Request, and PAP's Authenticate-Request.
+/// The code that starts a negotiation: Configure-Request, or PAP's Authenticate-Request.
 const PPP_REQUEST: u8 = 1;
 
 /// Address and Control fields of a PPP frame, all stations and unnumbered information (RFC 1662 §3.1).
 pub(crate) const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 
-/// What does not change while a shard runs.
+/// Settings that stay constant while a shard runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
-    /// This shard.
+    /// The index of this shard.
     pub shard: usize,
-    /// Of how many.
+    /// The number of shards.
     pub shards: usize,
     /// The node's own address in all sessions.
     pub own_address: Ipv4Addr,
-    /// Whether user data can be passed on.
+    /// Whether there is a TUN device to forward user data to.
     pub has_tun: bool,
 }
 
-/// Where a datagram goes. Ranges are within the datagram.
+/// The action to take for a received datagram. Ranges refer to the datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Uplink {
-    /// To the control side, without octets behind its end.
+    /// A control message for the control plane.
     Control {
-        /// Our id as the header carries it; 0 = not known yet.
+        /// The local tunnel ID from the header, or 0 if none is assigned yet.
         tunnel: u16,
         /// Where the message ends. It begins at [`header::control_start`].
         end: usize,
     },
-    /// A PPP frame for the control side.
+    /// A PPP frame for the control plane.
     Ppp {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id.
+        /// The local session ID.
         session: SessionId,
-        /// From the Address field, if there is one.
+        /// The PPP frame, including the Address field if present.
         frame: Range<usize>,
     },
-    /// As `Ppp`, from a session that this node does not know, perhaps because the table's changes come here later than to the node
-    /// that has answered the call. What begins a negotiation alone is this; the rest is repeated, or belongs to a session that is over.
+    /// Like `Ppp`, for a session that is not in this node's table, possibly because the node lags behind the
+    /// one that accepted the call. Only frames that start a negotiation qualify. Other frames will be
+    /// retransmitted, or belong to an ended session.
     Early {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id.
+        /// The local session ID.
         session: SessionId,
-        /// From the Address field, if there is one.
+        /// The PPP frame, including the Address field if present.
         frame: Range<usize>,
     },
-    /// An IP packet for the TUN, to be counted for its session if it may be forwarded.
+    /// An IP packet for the TUN device. The caller counts it for the session if it is forwarded.
     Packet {
         /// Index of the session it came from.
         session: u32,
         /// The packet without padding.
         packet: Range<usize>,
     },
-    /// A ping of our own address that no kernel will answer, or a Neighbour Solicitation for it: there is no TUN, or it is asked on
-    /// the session's IPv6 link.
+    /// A ping or Neighbour Solicitation for a local address that the kernel will not answer, because there is
+    /// no TUN device or the address exists only on the session's link.
     Echo {
         /// Index of the session it came from.
         session: u32,
         /// The packet without padding.
         packet: Range<usize>,
     },
-    /// An IPv6 packet from an address that is not the session's: it is dropped and counted, and its sender told.
+    /// An IPv6 packet whose source address does not belong to the session. It is dropped and counted, and the
+    /// sender gets an ICMPv6 error.
     ForeignSource {
         /// Index of the session it came from.
         session: u32,
@@ -109,36 +112,37 @@ pub enum Uplink {
     Anchored {
         /// Index of the session it came from.
         session: u32,
-        /// From the Address field, if there is one.
+        /// The PPP frame, including the Address field if present.
         frame: Range<usize>,
     },
     /// A frame of an Ethernet pseudowire.
     Ethernet {
         /// Index of the session it came from.
         session: u32,
-        /// From the destination address on.
+        /// The Ethernet frame, starting with the destination address.
         frame: Range<usize>,
     },
-    /// Whatever comes from a session that is passed on.
+    /// Any frame of a tunnel-switched session.
     Onward {
         /// Index of the session it came from.
         session: u32,
-        /// By which it leaves.
+        /// The session to relay the frame to.
         to: SessionIds,
-        /// From the Address field, if there is one.
+        /// The PPP frame, including the Address field if present.
         frame: Range<usize>,
     },
-    /// The tunnel is another shard's.
+    /// Another shard handles the datagram's tunnel.
     Foreign {
-        /// Whose.
+        /// The index of that shard.
         shard: usize,
     },
-    /// Nowhere.
+    /// Drop the datagram.
     Drop(DropReason),
 }
 
-/// Judges a datagram that came from `from`, `now_ms` milliseconds of CLOCK_BOOTTIME. The MSS of a TCP SYN is changed in
-/// place; a drop that a session is to blame for is counted there, other counters are the caller's.
+/// Classifies a datagram received from `from` at `now_ms` (CLOCK_BOOTTIME in milliseconds). Clamps the MSS of
+/// a TCP SYN in place. Counts drops that are attributable to a session; the caller updates all other
+/// counters.
 pub fn classify(
     table: &mut ForwardingTable,
     policy: &Policy,
@@ -215,8 +219,8 @@ pub fn classify_static(
     Some(verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason)))
 }
 
-/// As [`classify`], for the frame of an [`Uplink::Anchored`] that another node has passed here. `ids` are the local IDs of
-/// its tunnel and session.
+/// Like [`classify`], for an [`Uplink::Anchored`] frame that another node has forwarded here. `ids` are the
+/// local IDs of its tunnel and session.
 pub fn classify_passed(
     table: &mut ForwardingTable,
     policy: &Policy,
@@ -242,7 +246,7 @@ fn dropped(table: &ForwardingTable, policy: &Policy, index: u32, reason: DropRea
     Uplink::Drop(reason)
 }
 
-/// A frame of a session that the table does not have.
+/// Classifies a frame of a session that is not in the table.
 fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagram: &[u8]) -> Uplink {
     let begins = ppp_protocol(&datagram[frame.clone()]).is_ok_and(|(protocol, at)| {
         protocol >= PPP_FIRST_CONTROL && datagram[frame.start + at] == PPP_REQUEST
@@ -257,7 +261,7 @@ fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagra
     }
 }
 
-/// A data message of a known session.
+/// Classifies a data message of a known L2TPv2 session.
 fn classify_data(
     table: &mut ForwardingTable,
     policy: &Policy,
@@ -282,7 +286,7 @@ fn classify_data(
     classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram)
 }
 
-/// A data message of a known L2TPv3 session.
+/// Classifies a data message of a known L2TPv3 session.
 fn classify_pseudowire(
     table: &mut ForwardingTable,
     policy: &Policy,
@@ -322,7 +326,8 @@ fn classify_pseudowire(
             frame,
         }),
         Some(to) => {
-            // The next LNS speaks version 2, where LCP needs the fields. They replace the end of the header.
+            // The next LNS uses L2TPv2, where LCP needs the Address and Control fields. They overwrite the
+            // end of the header.
             if !datagram[frame.clone()].starts_with(&ADDRESS_CONTROL) {
                 frame.start -= ADDRESS_CONTROL.len();
                 datagram[frame.start..][..ADDRESS_CONTROL.len()].copy_from_slice(&ADDRESS_CONTROL);
@@ -352,8 +357,8 @@ fn decrypt(
     Ok(true)
 }
 
-/// A PPP frame of a session that ends here. One function, since the order of the checks is what matters: each relies on those
-/// before it, and the cheap ones and the common way come first.
+/// Classifies a PPP frame of a locally terminated session. This is one function because the order of the
+/// checks matters: each relies on the previous ones, and cheap checks and common cases come first.
 #[inline]
 fn classify_frame(
     table: &mut ForwardingTable,
@@ -414,7 +419,7 @@ fn classify_frame(
         }
         let scope = link_scope::judge(&view, source, destination, octets, || session.gateway());
         let scope = match scope {
-            // On a line of our own the far end is the router and the server.
+            // On a site-to-site tunnel, the remote LNS is the router and the DHCPv6 server.
             Err(DropReason::Guard) if session.shared.is_line() && source.is_unicast_link_local() => {
                 Scope::Control
             }
@@ -456,7 +461,7 @@ fn classify_frame(
         });
     }
     if let Some(IpAddr::V4(own)) = own.filter(|own| *own == view.destination) {
-        // No interface has it. Whoever watches the line pings it.
+        // No interface has this address, but link monitors ping it.
         let echo = icmp::is_echo_request(octets, &view, own);
         return echo
             .then_some(Uplink::Echo {
@@ -490,8 +495,9 @@ fn classify_frame(
     })
 }
 
-/// Clients send DHCP, name lookups and service discovery to everyone on the link, also from 0.0.0.0 or from the address of
-/// another interface. Dropping that indicates no fault.
+/// Returns `reason`, or the harmless `LinkScope` for IPv4 broadcast and multicast. Clients routinely
+/// broadcast DHCP, name lookups and service discovery, even from 0.0.0.0 or another interface's address, so
+/// these drops indicate no fault.
 fn unless_broadcast(view: &View, reason: DropReason) -> DropReason {
     match view.destination {
         IpAddr::V4(to) if to.is_broadcast() || to.is_multicast() => DropReason::LinkScope,
@@ -499,9 +505,9 @@ fn unless_broadcast(view: &View, reason: DropReason) -> DropReason {
     }
 }
 
-/// The PPP protocol number of a frame and where the information field begins. `FF 03` and the first octet of the
-/// protocol may both be missing whatever was negotiated (S-93). A number with an even last octet (S-94) comes out as it
-/// is and goes to the control side like any unknown one.
+/// Returns a frame's PPP protocol number and the offset of its Information field. `FF 03` and the first
+/// protocol octet may be omitted regardless of what was negotiated (S-93). An invalid number with an even
+/// last octet (S-94) is returned unchanged, and goes to the control plane like any unknown protocol.
 fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
     let at = if frame.starts_with(&ADDRESS_CONTROL) {
         ADDRESS_CONTROL.len()
@@ -515,8 +521,8 @@ fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
     }
 }
 
-/// Whether the packet goes to a tunnel endpoint of ours (S-100). Where the endpoint's address is also the node's address
-/// in the sessions only L2TP is meant.
+/// Returns whether the packet is addressed to a local tunnel endpoint (S-100). If that address is also the
+/// node's address inside the sessions, only L2TP traffic matches.
 fn is_recursion(table: &ForwardingTable, policy: &Policy, view: &View, packet: &[u8]) -> bool {
     if !table.is_endpoint(view.destination) {
         return false;

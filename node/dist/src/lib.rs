@@ -34,7 +34,8 @@ impl Cli {
 
 /// The given binary, or else a release build of this workspace.
 fn release_binary(given: Option<&Path>) -> io::Result<PathBuf> {
-    // With this crate selected too, the dependencies have the features with which the cargo aliases have just built them.
+    // Select this crate too, so that the dependencies keep the features that the cargo alias has just built
+    // them with.
     let packages = ["--package", "holdfast", "--package", env!("CARGO_PKG_NAME")];
     given.map_or_else(
         || build(&mut build_command("release", &packages)).and_then(without_test_faults),
@@ -42,7 +43,8 @@ fn release_binary(given: Option<&Path>) -> io::Result<PathBuf> {
     )
 }
 
-/// Cargo unifies features, so one wrong dependency would compile the test faults into a release.
+/// Fails if the binary contains test faults. Cargo unifies features, so one wrong dependency would compile
+/// them into a release.
 fn without_test_faults(binary: PathBuf) -> io::Result<PathBuf> {
     let marker = holdfast_planted_bugs::table_panic::VARIABLE.as_bytes();
     if std::fs::read(&binary)?

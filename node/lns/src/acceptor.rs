@@ -1,7 +1,8 @@
-//! The first message of a tunnel: judges an SCCRQ and makes the tunnel's first row (RFC 2661 §7.2.1, idle).
+//! Validates an SCCRQ and builds the new tunnel's first row (RFC 2661 §7.2.1, state idle).
 //!
-//! Pure. It runs after [`super::admission`] and the recognition of repeats. A row that it makes holds the SCCRP already; the
-//! actor that will send it is born from the row once the table has accepted that.
+//! This step does no I/O, and runs after [`super::admission`] and duplicate detection. The row already
+//! contains the SCCRP. When the session table has accepted the row, a tunnel actor starts from it and sends
+//! the SCCRP.
 
 use std::net::SocketAddr;
 
@@ -15,22 +16,22 @@ use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
 
 use super::{Now, rows};
 
-/// What the configuration says about a LAC.
+/// The configured settings that decide whether a LAC's SCCRQ is accepted.
 #[derive(Clone, Debug)]
 pub struct LacProfile {
-    /// Its name in the configuration.
+    /// The profile's name in the configuration.
     pub name: String,
-    /// Whether such a LAC may open a tunnel.
+    /// Whether the LAC may open a tunnel.
     pub allowed: bool,
     /// The shared secret.
     pub secret: Option<Secret>,
-    /// Whether unknown mandatory AVPs of vendors are tolerated.
+    /// Whether unknown mandatory vendor AVPs are tolerated.
     pub permissive: bool,
-    /// Whether such a LAC may use L2TPv2.
+    /// Whether the LAC may use L2TPv2.
     pub allows_v2: bool,
-    /// Whether it may use L2TPv3.
+    /// Whether the LAC may use L2TPv3.
     pub allows_v3: bool,
-    /// Whether it must authenticate every message, which only L2TPv3 can.
+    /// Whether the LAC must authenticate every message with a digest, which requires L2TPv3.
     pub requires_digest: bool,
     /// The secret that `secret` is replacing, for L2TPv3.
     pub previous_secret: Option<Secret>,
@@ -45,18 +46,17 @@ impl LacProfile {
     }
 }
 
-/// An SCCRQ that parses, from a LAC that may open a tunnel.
+/// A well-formed SCCRQ from a LAC that may open a tunnel.
 #[derive(Debug)]
 pub struct Candidate {
-    /// The message.
     pub sccrq: Sccrq,
-    /// Who sent it.
+    /// The profile of the LAC that sent the SCCRQ.
     pub profile: LacProfile,
-    /// Over its octets: tells a repeat from a restarted LAC.
+    /// Hash of the datagram. It distinguishes a retransmission from the SCCRQ of a restarted LAC.
     pub hash: u64,
-    /// Set if it is answered in L2TPv3.
+    /// Set if the SCCRQ is answered in L2TPv3.
     pub v3: Option<Box<v3::Request>>,
-    /// Whether it has the ECN Capability AVP. Only then does the SCCRP have it.
+    /// Whether the SCCRQ has the ECN Capability AVP. The SCCRP includes the AVP only in that case.
     pub offers_ecn: bool,
 }
 
@@ -70,7 +70,7 @@ impl Candidate {
             })
     }
 
-    /// The StopCCN that refuses it. `local` is any ID of ours.
+    /// Builds the StopCCN that refuses this SCCRQ. `local` can be any local tunnel ID.
     pub fn refusal(&self, local: TunnelId, result: ResultCode) -> Refusal {
         match &self.v3 {
             Some(request) => request.refuse(local, &self.profile.secrets(), result),
@@ -79,42 +79,44 @@ impl Candidate {
     }
 }
 
-/// A message without a tunnel id of ours.
+/// A control message with tunnel ID 0.
 #[derive(Debug)]
 pub enum First {
-    /// A LAC that may opens a tunnel.
+    /// An SCCRQ from an allowed LAC.
     Request(Box<Candidate>),
-    /// A LAC that has not learnt our id gives up the tunnel for which it assigned this one (S-26).
+    /// A StopCCN from a LAC that has not learnt our tunnel ID yet. Contains the ID that the LAC assigned
+    /// (S-26).
     Stop(u32),
 }
 
-/// Why no tunnel comes of an SCCRQ.
+/// Why an SCCRQ was rejected.
 #[derive(Debug)]
 pub enum Rejection {
-    /// Nothing is answered: it cannot be, or must not.
+    /// The message is dropped, because a reply is impossible or not allowed.
     Drop(&'static str),
     /// No profile allows this LAC.
     NotAllowed {
-        /// What it calls itself.
+        /// The Host Name that the LAC sent.
         host_name: Vec<u8>,
         /// The StopCCN to send.
         refusal: Refusal,
     },
-    /// The message is at fault, or the two sides cannot agree; the StopCCN to send.
+    /// The message is invalid, or the two sides are incompatible. Contains the StopCCN to send.
     Refused(Refusal),
-    /// Its L2TPv3 digest does not fit the LAC's secret, so nothing is answered.
+    /// The L2TPv3 digest does not match the LAC's secret, so no reply is sent.
     Unauthentic {
-        /// What it calls itself.
+        /// The Host Name that the LAC sent.
         host_name: Vec<u8>,
-        /// What is wrong.
+        /// Why the digest check failed.
         error: DigestError,
     },
 }
 
-/// Reads a message with tunnel id 0. `local` is any id of ours, to be named in a refusal; `profile` finds the LAC by its host name.
+/// Parses and validates a message with tunnel ID 0. `local` is any local tunnel ID, for use in a StopCCN.
+/// `profile` looks up the LAC by host name.
 ///
 /// # Errors
-/// What to answer instead, if anything.
+/// The message is rejected. The error contains the reply, if there is one.
 pub fn read(
     datagram: &[u8],
     local: TunnelId,
@@ -139,7 +141,7 @@ pub fn read(
         permissive: known.as_ref().is_some_and(|profile| profile.permissive),
     };
     let sccrq = match Message::decode(packet.body, &context) {
-        // The first message of its tunnel. Any other number could not be acknowledged: the channel begins with this one.
+        // The SCCRQ is the first message of the control channel, so no Ns other than 0 could be acknowledged.
         Ok(Message::Sccrq(_)) if packet.header.ns != 0 => {
             return Err(Rejection::Drop("SCCRQ whose Ns is not 0"));
         }
@@ -192,7 +194,7 @@ fn read_v3(
         &secrets,
         known.as_ref().is_some_and(|profile| profile.permissive),
     );
-    // A digest with the secret would let anybody guess it offline.
+    // A digest made with the secret would let an unauthenticated sender guess the secret offline.
     let signer = if matches!(read, Err(v3::Rejection::Digest(_))) {
         Secrets::default()
     } else {
@@ -244,10 +246,10 @@ fn other_version(allowed: u16) -> ResultCode {
     )
 }
 
-/// The first row of the tunnel `local`, with the SCCRP in it. `fresh` is used only in L2TPv3.
+/// Builds the first row of the tunnel `local`, including the SCCRP. `fresh` is used only in L2TPv3.
 ///
 /// # Errors
-/// The StopCCN to send.
+/// The SCCRQ is refused. The error contains the StopCCN to send.
 pub fn first_row(
     now: Now,
     settings: Settings,
@@ -275,16 +277,16 @@ pub fn first_row(
     Ok(row)
 }
 
-/// Why a tunnel is refused although nothing is wrong with it (S-83).
+/// Why a valid SCCRQ is refused (S-83).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoRoom {
-    /// A limit is reached, which this text names.
+    /// A limit is reached. The text names the limit.
     Limit(&'static str),
-    /// The node takes no new tunnels: another LNS may.
+    /// The node accepts no new tunnels, so the LAC should try another LNS.
     Draining,
 }
 
-/// Refuses a candidate for want of room.
+/// Builds the StopCCN that refuses a valid SCCRQ for lack of capacity.
 pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
     let (code, text) = match why {
         NoRoom::Limit(text) => (error_code::NO_RESOURCES, text),
@@ -294,8 +296,9 @@ pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
     candidate.refusal(local, result)
 }
 
-/// FNV-1a, 64 bits. The function is fixed: the row is read by other versions and other nodes. An attacker who could make
-/// octets collide gains nothing: a repeat is only acknowledged.
+/// Computes the 64-bit FNV-1a hash. The function must not change, because other releases and nodes read the
+/// hash from the row. An attacker gains nothing from a collision, because a duplicate SCCRQ is only
+/// acknowledged.
 pub(crate) fn hash(octets: &[u8]) -> u64 {
     octets.iter().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
         (hash ^ u64::from(*octet)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -321,7 +324,7 @@ mod tests {
         TunnelId::new(id).expect("not zero")
     }
 
-    /// The SCCRQ of a LAC for its tunnel `assigned`.
+    /// Builds an SCCRQ with the Assigned Tunnel ID `assigned`.
     fn sccrq(assigned: u16, settings: Settings) -> Vec<u8> {
         let mut lac = Connection::initiate(settings, Duration::ZERO, id(assigned));
         lac.accept(Duration::ZERO, lac.progress());

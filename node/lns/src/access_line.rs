@@ -1,4 +1,4 @@
-//! What the LAC's access node says of a subscriber's line (RFC 5515): which one it is, and how fast.
+//! Access line attributes that the LAC reports (RFC 5515): the identity and speed of a subscriber's line.
 
 use std::ops::RangeInclusive;
 
@@ -15,7 +15,7 @@ const ENCAPSULATION: u32 = 144;
 /// No broadband line is slower than this, in bit/s. A lower value is a placeholder, or is meant as kbit/s.
 const SPEED_MIN: u64 = 64_000;
 
-/// Whether a line can have this reported speed. Any other value counts as unknown.
+/// Returns whether a reported speed is plausible. An implausible speed is treated as unknown.
 pub fn is_plausible(speed: u64) -> bool {
     speed >= SPEED_MIN
 }
@@ -34,9 +34,10 @@ pub fn actual_rates(row: &SessionRow) -> Speeds {
 /// Some LACs send the speed of their own port as the connect speed, and others a profile that is below the line's rate.
 pub fn speeds(row: &SessionRow) -> Speeds {
     let lower = |connect: u64, actual: u64| {
-        // The connect speed once more, in kbit/s. From 1 Mbit/s on, it may as well be a slow line on a fast port.
+        // Ignore an actual rate that is only the connect speed in kbit/s. From 1 Mbit/s on, the value could
+        // also be a slow line on a fast port, so it is kept.
         let actual = Some(actual).filter(|rate| *rate != connect / 1_000 || *rate >= 1_000_000);
-        // The largest value of the 32-bit AVP only says that the line is faster.
+        // The largest value of the 32-bit AVP only means that the line is faster than that.
         let connect = Some(connect).filter(|speed| *speed != u64::from(u32::MAX));
         connect
             .into_iter()
@@ -66,7 +67,7 @@ pub(crate) fn update(row: &mut SessionRow, speeds: Speeds) {
     }
 }
 
-/// The data link, and the two encapsulations.
+/// Returns the Access Loop Encapsulation: the data link type and the two encapsulation types.
 pub(crate) fn encapsulation(row: &SessionRow) -> Option<[u8; 3]> {
     value(row, ENCAPSULATION)
 }
@@ -75,7 +76,8 @@ fn value<const BYTES: usize>(row: &SessionRow, number: u32) -> Option<[u8; BYTES
     row.line_attribute(number)?.first_chunk().copied()
 }
 
-/// Octets of the value of each attribute that is kept (RFC 5515 §5).
+/// Returns the valid lengths in octets of an attribute's value (RFC 5515 §5), or `None` if the attribute is
+/// not stored.
 fn octets(attribute: u16) -> Option<RangeInclusive<usize>> {
     Some(match attribute {
         // Agent Circuit Id, Agent Remote Id.
@@ -92,7 +94,7 @@ fn octets(attribute: u16) -> Option<RangeInclusive<usize>> {
     })
 }
 
-/// What an ICRQ says, each attribute once; what has a length of its own is left out.
+/// Extracts the access line attributes from an ICRQ, skipping duplicates and values of invalid length.
 pub fn of_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
     let mut line: Vec<LineAttribute> = Vec::new();
     let of_lines = icrq

@@ -1,7 +1,9 @@
-//! What stands before the first commit for an unknown peer (S-9): a forged SCCRQ must not buy an fsync.
+//! Rate limits and half-open tunnel limits for SCCRQs (S-9). They apply before the first commit, so that a
+//! flood of forged SCCRQs cannot force an fsync for each.
 //!
-//! Pure: rates are token buckets filled by the `now` that is passed in, half-open tunnels are counted by whoever owns them.
-//! Over a cap, new requests wait ([`super::waiting`]) or are dropped, without an answer: an answer would make us a reflector.
+//! This module does no I/O. The token buckets are refilled from the `now` argument, and the owner of a
+//! half-open tunnel reports when it begins and ends. Requests over a limit are queued ([`super::waiting`]) or
+//! dropped. They get no reply, because replies could be used for a reflection attack.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,13 +11,13 @@ use std::time::Duration;
 
 use super::waiting::{Waiter, Waiting};
 
-/// Sources whose bucket is remembered; beyond it the fullest (least active) are forgotten first.
+/// Number of tracked source addresses at which idle sources are evicted.
 pub const MAX_TRACKED_SOURCES: usize = 4096;
 
-/// Requests from where no LAC may be that are answered in a second.
+/// Maximum replies per second to requests from addresses that no LAC profile allows.
 const STRANGERS_PER_SECOND: u32 = 100;
 
-/// The caps of admission, from the configuration.
+/// The configured limits for new tunnels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdmissionLimits {
     /// SCCRQs per second from one source address.
@@ -28,18 +30,19 @@ pub struct AdmissionLimits {
     pub half_open_total: u32,
 }
 
-/// What becomes of an SCCRQ before it is read.
+/// Whether an SCCRQ is admitted, queued or dropped. This is decided before it is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// It is read now.
+    /// The SCCRQ is processed now.
     Admitted,
-    /// It waits: a cap is reached. [`Admission::take_waiting`] gives it when there is a place.
+    /// A limit is reached, so the SCCRQ is queued. [`Admission::take_waiting`] returns it when there is
+    /// capacity.
     Waits(OverCap),
-    /// A cap is reached, and too many wait.
+    /// A limit is reached and the queue is full.
     Dropped(OverCap),
 }
 
-/// Which cap an SCCRQ exceeds.
+/// Which limit an SCCRQ exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OverCap {
     /// The source sends more than `per_source_rate`.
@@ -50,8 +53,8 @@ pub enum OverCap {
     SourceHalfOpen,
     /// There are `half_open_total` half-open tunnels.
     TotalHalfOpen,
-    /// The session table has more to do than it can do soon: who is let in now would only wait elsewhere, and what has begun
-    /// would wait with him.
+    /// The session table has a backlog. A tunnel admitted now would only wait there, and would delay the
+    /// setups in progress.
     TableBusy,
 }
 
@@ -72,7 +75,7 @@ struct Source {
     half_open: u32,
 }
 
-/// A bucket that holds one second's worth of its rate.
+/// A token bucket whose capacity is one second of its rate.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     tokens: f64,
@@ -104,7 +107,7 @@ impl Bucket {
 }
 
 impl Admission {
-    /// No source known, all buckets full.
+    /// Creates the initial state, with full buckets and no tracked sources.
     pub fn new(now: Duration, limits: AdmissionLimits) -> Self {
         Self {
             limits,
@@ -116,16 +119,17 @@ impl Admission {
         }
     }
 
-    /// Takes new limits over; counts go on.
+    /// Applies new limits without resetting the counts.
     pub fn set_limits(&mut self, limits: AdmissionLimits) {
         self.limits = limits;
     }
 
-    /// Judges an SCCRQ by its source alone, before anything of it is parsed.
-    /// Admitted, it counts as half-open until [`Self::half_open_ended`] is told what became of it; its row counts by itself.
+    /// Admits, queues or drops an SCCRQ based only on its source, before it is parsed. An admitted SCCRQ is
+    /// counted as half-open until [`Self::half_open_ended`] is called for it. The resulting row is counted
+    /// separately.
     pub fn judge(&mut self, now: Duration, request: &Waiter, table_busy: bool) -> Judgement {
         let source = request.from.ip();
-        // First come, first served; and a repetition of what waits must not pass it.
+        // Keep FIFO order. In particular, a retransmission must not overtake its queued original.
         let is_behind_others = self.waiting.has(source);
         let over = if is_behind_others && self.half_open >= self.limits.half_open_total {
             OverCap::TotalHalfOpen
@@ -146,7 +150,7 @@ impl Admission {
         }
     }
 
-    /// Up to `most` of those that wait and have a place now; they are admitted.
+    /// Admits and returns up to `most` queued SCCRQs for which there is now capacity.
     pub fn take_waiting(&mut self, now: Duration, most: usize) -> Vec<Waiter> {
         if self.waiting.is_empty() {
             return Vec::new();
@@ -161,14 +165,16 @@ impl Admission {
         taken
     }
 
-    /// Whether somebody is told that no LAC may come from where he is. Not all: the address may be forged.
+    /// Returns whether a refusal may be sent to an address that no LAC profile allows. These replies are
+    /// rate-limited, because the address may be forged.
     pub fn may_be_answered(&mut self, now: Duration) -> bool {
         self.strangers.refill(now, STRANGERS_PER_SECOND);
         self.strangers.take()
     }
 
-    /// Whether a half-open tunnel of `source` is in the way of somebody who waits. Who waits for the table is in nobody's way: there it
-    /// is us who keep honest LACs waiting, and theirs are half-open for long.
+    /// Returns whether a half-open tunnel of `source` occupies a slot that a queued SCCRQ needs. SCCRQs that
+    /// are queued only because the table is busy need no slot: this node causes that delay, which also keeps
+    /// the tunnels of legitimate LACs half-open for a long time.
     pub fn needs_place_of(&self, source: IpAddr) -> bool {
         let own = self.sources.get(&source).map_or(0, |source| source.half_open);
         let is_full = self.half_open >= self.limits.half_open_total;
@@ -176,12 +182,13 @@ impl Admission {
         !self.waiting.is_empty() && is_full || is_source_full && self.waiting.has(source)
     }
 
-    /// How many wait.
+    /// Returns the number of queued SCCRQs.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The source's own caps come first, so that one flooding source does not use up what belongs to all.
+    /// Checks the limits and counts a new half-open tunnel. The per-source limits are checked first, so that
+    /// one flooding source cannot exhaust the total limits.
     fn admit(&mut self, now: Duration, source: IpAddr) -> Result<(), OverCap> {
         self.forget_idle_sources(now);
         let limits = self.limits;
@@ -207,7 +214,7 @@ impl Admission {
         Ok(())
     }
 
-    /// A tunnel of `source` became half-open.
+    /// Records that a tunnel of `source` became half-open.
     pub fn half_open_began(&mut self, now: Duration, source: IpAddr) {
         let rate = self.limits.per_source_rate;
         self.half_open += 1;
@@ -220,7 +227,7 @@ impl Admission {
             .half_open += 1;
     }
 
-    /// A half-open tunnel of `source` was established or went away.
+    /// Records that a half-open tunnel of `source` was established or removed.
     pub fn half_open_ended(&mut self, source: IpAddr) {
         self.half_open = self.half_open.saturating_sub(1);
         if let Some(entry) = self.sources.get_mut(&source) {
@@ -228,7 +235,7 @@ impl Admission {
         }
     }
 
-    /// Half-open tunnels now.
+    /// Returns the number of half-open tunnels.
     pub fn half_open(&self) -> u32 {
         self.half_open
     }
@@ -241,7 +248,8 @@ impl Admission {
         self.sources
             .retain(|_, source| source.half_open > 0 || now.saturating_sub(source.bucket.filled_at) < idle);
         if self.sources.len() >= MAX_TRACKED_SOURCES {
-            // All active within a second: the total rate alone protects us until they calm down.
+            // All sources were active within the last second. Only the total rate limit applies until the
+            // flood ends.
             self.sources.retain(|_, source| source.half_open > 0);
         }
     }
@@ -263,7 +271,7 @@ mod tests {
         Ipv4Addr::new(192, 0, 2, last).into()
     }
 
-    /// Admits one that comes to nothing at once.
+    /// Admits an SCCRQ and immediately releases its half-open slot.
     fn pass(admission: &mut Admission, now: Duration, source: IpAddr) -> Result<(), OverCap> {
         admission.admit(now, source)?;
         admission.half_open_ended(source);

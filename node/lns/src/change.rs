@@ -1,4 +1,5 @@
-//! What may change of a session that is open, without its subscriber noticing more than the effect.
+//! Changes to an open session (rate limits, filters, timeouts) that apply without interrupting the
+//! subscriber.
 
 use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
@@ -7,67 +8,70 @@ use super::granted;
 use super::line_rate::LineRate;
 use super::ordered::{self, Mark, Standing};
 
-/// New values; what is absent stays. All of it is accepted with one row, or nothing.
+/// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
+/// row, so it is atomic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Change {
-    /// Name of a policy of the configuration.
+    /// The name of a configured policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
-    /// Of another one, by which the direction to the subscriber goes. It is resolved into rates before anybody else is told.
+    /// The name of a separate policy for the downstream direction. It is resolved into rates before the
+    /// change is forwarded.
     #[serde(skip)]
     pub policy_down: Option<String>,
-    /// bit/s from the subscriber; 0: unlimited.
+    /// Upstream rate limit in bit/s, or 0 for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_up: Option<u64>,
-    /// bit/s to the subscriber; 0: unlimited.
+    /// Downstream rate limit in bit/s, or 0 for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_down: Option<u64>,
-    /// Octets; 0: as the rate implies.
+    /// Upstream burst size in bytes, or 0 to derive it from the rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_up: Option<u32>,
-    /// Octets; 0: as the rate implies.
+    /// Downstream burst size in bytes, or 0 to derive it from the rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_down: Option<u32>,
-    /// The further limit by the speed of the line, upstream.
+    /// Additional upstream limit, derived from the line speed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_up: Option<LineRate>,
-    /// The same downstream.
+    /// Additional downstream limit, derived from the line speed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_down: Option<LineRate>,
-    /// All names of filters, in the order in which they apply.
+    /// The complete list of filter names, in the order in which the filters apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filters: Option<Vec<String>>,
-    /// All rules of the subscriber's own.
+    /// The complete list of per-subscriber filter rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<Vec<String>>,
-    /// Seconds from when the session opened; 0: any.
+    /// Session timeout in seconds since the session opened, or 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session_timeout_s: Option<u32>,
     /// The expiry date in seconds since 1970. It is stored beside the row, so [`Self::is_in`] does not see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_unix_s: Option<u64>,
-    /// Seconds without user data; 0: any.
+    /// Idle timeout in seconds without user data, or 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout_s: Option<u32>,
-    /// Seconds between two interim records; 0: as configured.
+    /// Seconds between interim accounting records, or 0 for the configured interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interim_interval_s: Option<u32>,
-    /// All instances of Class.
+    /// The complete list of RADIUS Class attributes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub classes: Option<Vec<Vec<u8>>>,
-    /// The order that wants it, so that the session follows it once.
+    /// Identifies the CoA request behind this change, so that a replay is not applied again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<Mark>,
 }
 
 impl Change {
-    /// Whether it changes nothing, whatever the session.
+    /// Returns whether no field is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether a row has it: has followed the order, or, where there is no mark of it, has all of the new values.
+    /// Returns whether the change has been applied to `row`. With a request identifier, the row must have
+    /// recorded that request. Without one, the row must have all the new values.
     pub fn is_in(&self, row: &SessionRow) -> bool {
         if let Some(order) = self.order {
             return ordered::standing(row, order) == Standing::Followed;
@@ -79,13 +83,14 @@ impl Change {
         })
     }
 
-    /// Whether it may have been in the row before, and something else since.
+    /// Returns whether the request is too old for the replay check. It may have been applied and then
+    /// superseded.
     pub fn is_outdated(&self, row: &SessionRow) -> bool {
         self.order
             .is_some_and(|order| ordered::standing(row, order) == Standing::Forgotten)
     }
 
-    /// The row with it; `None` if nothing is to be written: the session is not open, or has followed the order.
+    /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
     pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
         if let Some(order) = self.order {
             if ordered::standing(&row, order) != Standing::New {
@@ -99,8 +104,8 @@ impl Change {
         Some(row)
     }
 
-    /// Leaves out the removal of line rates that none of these sessions has. A member of an earlier release refuses a change
-    /// that mentions them.
+    /// Drops the removal of line rates from the change if none of these sessions has a line rate. A member
+    /// that runs an earlier release rejects a change that mentions line rates.
     pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
         if !rows.any(|row| LineRate::of(row).iter().any(LineRate::is_set)) {
             self.line_up = self.line_up.filter(LineRate::is_set);
@@ -235,7 +240,7 @@ mod tests {
         assert_eq!(rate_up(9).applied(SessionRow::default()), None);
     }
 
-    /// S-157: whoever recorded the first order and sends it again after the second one changes nothing.
+    /// S-157: a replay of the first request after the second one has no effect.
     #[test]
     fn s_157_an_order_is_followed_once_whatever_came_after_it() {
         let order = |signature, rate| Change {

@@ -1,8 +1,9 @@
-//! What a subscriber says before its session is born.
+//! Buffers PPP frames that arrive before their session has started.
 //!
-//! Many LACs pass a client's first frames on right behind the ICCN, whose acceptance takes a commit, or even in front of it. Dropped,
-//! they cost that client its restart timer, three seconds as a rule. So the newest frame of each protocol waits: PPP repeats the
-//! others. If the session's group changes hands meanwhile, they go to the next owner, where the session will be born.
+//! Many LACs forward a client's first frames right after the ICCN, or even before it, but accepting the ICCN
+//! takes a commit. Dropping these frames would delay the client by its restart timer, usually three seconds.
+//! The newest frame of each protocol is therefore buffered; PPP retransmits the others. If the session's
+//! group moves in the meantime, the frames are sent to the new owner, which starts the session.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,27 +11,29 @@ use std::time::Duration;
 use holdfast_ppp::frame::Frame;
 use holdfast_protocol::{Group, SessionIds};
 
-/// Sessions whose frames may wait. Those of one more are dropped.
+/// Maximum number of sessions with buffered frames. Frames of further sessions are dropped.
 pub const EARLY_SESSIONS_MAX: usize = 4096;
 
-/// Frames of one session that may wait: a client whose LCP its LAC has negotiated may begin IPCP and IPV6CP at once.
+/// Maximum buffered frames per session. If the LAC has negotiated LCP, the client may start IPCP and IPV6CP
+/// at the same time.
 pub const EARLY_FRAMES_OF_SESSION: usize = 4;
 
-/// A frame that is older, in milliseconds, is worth nothing: its client has said it again (RFC 1661 §4.6).
+/// Maximum age of a buffered frame in milliseconds. By then the client has retransmitted it (RFC 1661 §4.6).
 pub const EARLY_FRAME_MS: u64 = 3_000;
 
-/// A full store looks for old frames this often, and not for each frame that it refuses.
+/// Minimum interval between scans of a full buffer for expired frames, so that not every rejected frame
+/// causes a scan.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 struct Early {
     since: Duration,
-    /// As PPP numbers it.
+    /// The PPP protocol number.
     protocol: u16,
     frame: Vec<u8>,
 }
 
-/// See the module.
+/// The buffered PPP frames of sessions that have not started yet.
 #[derive(Debug, Default)]
 pub struct EarlyFrames {
     frames: HashMap<SessionIds, Vec<Early>>,
@@ -38,7 +41,8 @@ pub struct EarlyFrames {
 }
 
 impl EarlyFrames {
-    /// Keeps a frame, in place of an earlier one of its protocol. `false`: there is no room, or it is no frame.
+    /// Buffers a frame, replacing an earlier frame of the same protocol. Returns `false` if the buffer is
+    /// full or the frame is malformed.
     pub fn keep(&mut self, now: Duration, session: SessionIds, frame: Vec<u8>) -> bool {
         let Ok(Frame { protocol, .. }) = Frame::parse(&frame) else {
             return false;
@@ -66,13 +70,15 @@ impl EarlyFrames {
         has_room
     }
 
-    /// The session is born, or gone: what it said just now, in order.
+    /// Removes a session's frames and returns the unexpired ones in order. Called when the session starts or
+    /// is removed.
     pub fn take(&mut self, now: Duration, session: SessionIds) -> Vec<Vec<u8>> {
         let frames = self.frames.remove(&session).unwrap_or_default();
         fresh(now, frames).collect()
     }
 
-    /// The group is another node's: what was said just now for its sessions, all of which will be born there.
+    /// Removes the frames of a group that has moved to another node, and returns the unexpired ones for that
+    /// node.
     pub fn take_group(&mut self, now: Duration, group: Group) -> Vec<(SessionIds, Vec<u8>)> {
         let of_group = self.frames.extract_if(|(tunnel, _), _| tunnel.group() == group);
         of_group
@@ -107,7 +113,7 @@ mod tests {
         (tunnel, SessionId::new(number).expect("not zero"))
     }
 
-    /// A frame of LCP that is told from others by `id`.
+    /// Builds an LCP frame with the identifier `id`.
     fn lcp(id: u8) -> Vec<u8> {
         vec![0xff, 3, 0xc0, 0x21, 1, id, 0, 4]
     }

@@ -1,13 +1,16 @@
-//! A session whose end is decided says so in its row, from when it leaves open until it is removed. Whoever owns it next ends it for the
-//! same reason instead of negotiating anew: who ordered the end may have been told that it is done.
+//! Marks a session as terminating in its row, from when it leaves the open state until it is removed.
+//!
+//! After a failover, the new owner ends the session with the same cause instead of renegotiating, because the
+//! disconnect may already have been confirmed to the requester.
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_ppp::{Cause, Direction};
 
 use super::{rows, terminate_cause};
 
-/// The link is no longer open. User and addresses stay: until the session is removed, or because the same user will most likely be back in a
-/// second, where nothing ends it.
+/// Marks the link as no longer open, and records the cause if the session is ending. The user and the
+/// addresses stay in the row until the session is removed. If the session is not ending, the same user will
+/// most likely reopen the link within a second.
 pub fn leave_open(row: &mut SessionRow, ending: Option<Cause>) {
     let Some(ppp) = &mut row.ppp else { return };
     ppp.close_protocols();
@@ -22,7 +25,7 @@ pub fn terminate_cause(row: &SessionRow) -> Option<u32> {
     row.ppp.as_ref()?.terminate_cause()
 }
 
-/// Why the session is being ended, as far as accounting tells causes apart.
+/// Returns why the session is being ended, with the precision of Acct-Terminate-Cause.
 pub fn cause(row: &SessionRow) -> Option<Cause> {
     terminate_cause(row).map(|cause| match cause {
         terminate_cause::USER_REQUEST => Cause::Terminated(Direction::Peer),

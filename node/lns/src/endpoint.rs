@@ -1,4 +1,5 @@
-//! Where another LNS is, as an operator or a RADIUS server writes it: an address or a DNS name, with an optional port. Pure.
+//! Parses the endpoint of a remote LNS from the configuration or RADIUS: an address or a DNS name, with an
+//! optional port.
 
 use std::fmt::{self, Debug, Display};
 use std::net::{IpAddr, SocketAddr};
@@ -7,19 +8,19 @@ use std::sync::Arc;
 
 use holdfast_protocol::iana::UDP_PORT;
 
-/// Bytes of a DNS name (RFC 1035 §2.3.4).
+/// Maximum length of a DNS name in bytes (RFC 1035 §2.3.4).
 const NAME_MAX: usize = 253;
 
 /// An LNS that can be dialled.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Endpoint {
-    /// Needs no DNS.
+    /// An IP address and port.
     Address(SocketAddr),
-    /// Resolved when a tunnel is needed.
+    /// A DNS name, which is resolved when a tunnel is needed.
     Name {
-        /// In lower case.
+        /// The name in lower case.
         host: Arc<str>,
-        /// The UDP port at each of its addresses.
+        /// The UDP port, used with every address that the name resolves to.
         port: u16,
     },
 }
@@ -27,14 +28,14 @@ pub enum Endpoint {
 /// Why a text is not an [`Endpoint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadEndpoint {
-    /// It is neither an address nor a DNS name.
+    /// The text is neither an address nor a DNS name.
     Syntax,
     /// The address or the port cannot be the destination of a tunnel.
     NoDestination,
 }
 
 impl Endpoint {
-    /// `None` for a DNS name.
+    /// Returns the address, or `None` for a DNS name.
     pub fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Address(address) => Some(*address),
@@ -42,7 +43,7 @@ impl Endpoint {
         }
     }
 
-    /// `None` for an address.
+    /// Returns the DNS name, or `None` for an address.
     pub fn host(&self) -> Option<&Arc<str>> {
         match self {
             Self::Address(_) => None,
@@ -94,12 +95,13 @@ impl Debug for Endpoint {
     }
 }
 
-/// Whether a tunnel can lead to this address.
+/// Returns whether this address can be the destination of a tunnel.
 pub fn is_unicast(ip: IpAddr) -> bool {
     !ip.is_unspecified() && !ip.is_multicast() && ip != IpAddr::from([255; 4])
 }
 
-/// Labels of letters, digits, `-` and `_`. The last label needs a letter, or the text is a mistyped address.
+/// Returns whether `text` consists of DNS labels of letters, digits, `-` and `_`. The last label must contain
+/// a letter, to reject mistyped IP addresses.
 pub fn is_host_name(text: &str) -> bool {
     let mut labels = text.strip_suffix('.').unwrap_or(text).split('.');
     let is_label = |label: &str| {

@@ -1,5 +1,5 @@
-//! What this process knows about the LNSs that it dials: which ones are silent or refuse tunnels, whose turn it is, and which tunnels still
-//! take calls. Pure.
+//! Tracks the health of the remote LNSs that this process dials: which are unresponsive or refuse tunnels,
+//! which is next in the round robin, and which tunnels still accept calls.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,16 +14,17 @@ use crate::profile::Priority;
 
 /// How long an LNS that did not answer is tried last.
 const TRIED_LAST: Duration = Duration::from_secs(30);
-/// A tunnel that was proposed is in the session table after this long, or never will be.
+/// A proposed tunnel that is not in the session table after this time never will be.
 const OPENING: Duration = Duration::from_secs(1);
 /// How long an LNS is not dialled after it has refused a tunnel.
 const FIRST_HOLD_DOWN: Duration = Duration::from_secs(5);
-/// The same after further refusals. Short enough that calls get through within 15 s once the LNS accepts tunnels again.
+/// The hold-down after each further refusal. It is short enough that calls succeed within 15 s once the LNS
+/// accepts tunnels again.
 const HOLD_DOWN: Duration = Duration::from_secs(10);
-/// An LNS that closes a tunnel of this age or less without having answered a call has refused it. It can check our secret only in the
-/// SCCCN, when the tunnel already counts as established here.
+/// If an LNS closes a tunnel within this time and has answered no call, the tunnel is treated as refused. The
+/// LNS can check our secret only in the SCCCN, when the tunnel is already established on this side.
 const YOUNG: Duration = Duration::from_secs(15);
-/// Entries in each table; the oldest one makes room.
+/// Maximum entries in each map. The oldest entry is evicted.
 const ENTRIES_MAX: usize = 4_096;
 
 /// The secret shared with an LNS, and the host name that we send to it.
@@ -51,23 +52,23 @@ impl Destination {
     }
 }
 
-/// The knowledge of all shards.
+/// The health of remote LNSs and their tunnels, shared by all shards.
 #[derive(Debug, Default)]
 pub struct Endpoints {
     /// The addresses of endpoints that are DNS names.
     pub names: Names,
-    /// When each was last found silent.
+    /// When each LNS last failed to respond.
     silent: BTreeMap<SocketAddr, Duration>,
-    /// The value of `choices` when each was last chosen first.
+    /// The value of `choices` when each LNS was last the first choice.
     chosen: BTreeMap<SocketAddr, u64>,
     choices: u64,
-    /// Until when each is held down, and why.
+    /// The end and the reason of each destination's hold-down.
     refused: BTreeMap<Destination, (Duration, Reason)>,
-    /// The tunnel that was just proposed for each, and when.
+    /// The tunnel that was most recently proposed for each destination, and when.
     opening: BTreeMap<Destination, (Duration, TunnelId)>,
-    /// Tunnels that this process has opened. Tunnel ids bound the table.
+    /// Tunnels that this process has opened. The tunnel ID space bounds the map.
     opened: BTreeMap<TunnelId, Opened>,
-    /// From when on each tunnel gets no calls unless its peer answers.
+    /// When each tunnel stops getting new calls, unless its peer answers first.
     stalls_at: BTreeMap<TunnelId, Duration>,
 }
 
@@ -80,8 +81,9 @@ struct Opened {
 }
 
 impl Endpoints {
-    /// Sorts LNSs into the order in which a session tries them: by priority, and the least recently chosen one first within a priority.
-    /// Those that were silent lately come last, the longest silent one first. `place` gives no address for an unresolved name.
+    /// Sorts LNSs into the order in which a session tries them: by priority, and round robin within a
+    /// priority. Recently unresponsive LNSs come last, ordered by the time of their failure. `place` returns
+    /// an LNS's priority and address, with no address for an unresolved name.
     pub fn sort<T>(
         &mut self,
         now: Duration,
@@ -100,7 +102,7 @@ impl Endpoints {
         }
     }
 
-    /// Why no tunnel may be opened there now: the LNS has just refused one.
+    /// Returns the reason for the LNS's last refusal, if the destination is still in hold-down.
     pub fn refusal(&self, now: Duration, destination: &Destination) -> Option<&Reason> {
         let (until, reason) = self.refused.get(destination)?;
         (now < *until).then_some(reason)
@@ -112,7 +114,7 @@ impl Endpoints {
         (now < *since + OPENING).then_some(*tunnel)
     }
 
-    /// A tunnel is being proposed.
+    /// Records that a tunnel is being proposed.
     pub fn note_opening(&mut self, now: Duration, tunnel: TunnelId, destination: Destination, offer: Offer) {
         self.opening.retain(|_, (since, _)| now < *since + OPENING);
         self.opening.insert(destination.clone(), (now, tunnel));
@@ -151,12 +153,13 @@ impl Endpoints {
         self.stalls_at.get(&tunnel).is_some_and(|at| *at <= now)
     }
 
-    /// The LNS at this address does not answer.
+    /// Records that the LNS at this address is unresponsive.
     pub fn note_silent(&mut self, now: Duration, address: SocketAddr) {
         insert_bounded(&mut self.silent, address, now, |since| *since);
     }
 
-    /// The LNS has accepted or refused a call in this tunnel, so the tunnel itself works.
+    /// Records that the LNS has accepted or refused a call in this tunnel, which proves that the tunnel
+    /// works.
     pub fn note_answer(&mut self, tunnel: TunnelId, destination: &Destination) {
         self.silent.remove(&destination.address);
         self.refused.remove(destination);
@@ -165,7 +168,8 @@ impl Endpoints {
         }
     }
 
-    /// A tunnel is down. `refusal`: why, if the LNS closed it or could not be authenticated.
+    /// Records that a tunnel is down. `refusal` is the reason, if the LNS closed the tunnel or failed
+    /// authentication.
     pub fn note_closed(&mut self, now: Duration, tunnel: TunnelId, refusal: Option<Reason>) {
         self.stalls_at.remove(&tunnel);
         let opened = self.opened.remove(&tunnel);
@@ -182,7 +186,7 @@ impl Endpoints {
     }
 }
 
-/// In a full table the entry with the lowest `age` makes room.
+/// Inserts an entry. If the map is full, first evicts the entry with the lowest `age`.
 fn insert_bounded<K: Ord + Clone, V, A: Ord>(table: &mut BTreeMap<K, V>, key: K, value: V, age: fn(&V) -> A) {
     if table.len() >= ENTRIES_MAX && !table.contains_key(&key) {
         let oldest = table.iter().min_by_key(|(_, value)| age(value));

@@ -1,8 +1,8 @@
-//! Random numbers for the pure parts, drawn from a seed that is passed in.
+//! A seeded random number generator for code that must stay deterministic.
 
 use holdfast_ppp::{Random, Seed};
 
-/// Ids, jitter, and seeds for others. Who sees some of them cannot tell the next.
+/// Generates IDs, jitter and seeds. An observer of earlier outputs cannot predict the next one.
 #[derive(Debug)]
 pub struct Entropy(Random);
 
@@ -28,7 +28,7 @@ impl Entropy {
         self.0.block()
     }
 
-    /// For a generator of its own.
+    /// Returns a seed for a separate generator.
     pub fn seed(&mut self) -> Seed {
         self.0.block().into()
     }

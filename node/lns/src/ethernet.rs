@@ -15,32 +15,33 @@ use holdfast_protocol::v3::Pseudowire;
 
 use crate::Now;
 
-/// In session lists, a pseudowire's name has this prefix. So has the profile of a tunnel that this side has dialled for
-/// pseudowires, where the name of the peer's `[[lac]]` follows.
+/// The prefix of a pseudowire's name in session lists. It also prefixes the profile of an outbound tunnel for
+/// pseudowires, followed by the name of the peer's `[[lac]]`.
 pub const PREFIX: &str = "pseudowire:";
 
 /// The profile of a static pseudowire's tunnel is its name with this prefix.
 pub const STATIC_PREFIX: &str = "static:";
 
-/// What the configuration says about a pseudowire.
+/// The configuration of an Ethernet pseudowire.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Circuit {
-    /// Its part of the row.
+    /// The Ethernet part of the session's row.
     pub ethernet: EthernetRow,
-    /// Its rates.
+    /// The rate limits.
     pub service: Service,
     /// The RADIUS server group for accounting; empty for none.
     pub accounting: String,
     /// The session to request. For a static pseudowire, all of its state.
     pub wire: Pseudowire,
-    /// Where the sequence numbers of a new static session begin. Its peer cannot be told that the session is new.
+    /// The first sequence number of a new static session. Without signalling, the peer cannot learn that the
+    /// session is new.
     pub first_number: u64,
     /// The length of the cookie that a signalling peer must send; see [`crate::v3::mirror`].
     pub cookie: Option<crate::v3::CookieLength>,
 }
 
 impl Circuit {
-    /// Writes the settings into a session's row. What the session has fixed when it began stays.
+    /// Writes the settings into a session's row. Values that were fixed when the session began are preserved.
     pub fn write(&self, row: &mut SessionRow) {
         let mut ethernet = self.ethernet.clone();
         if let Some(known) = row.ethernet() {
@@ -52,7 +53,7 @@ impl Circuit {
         }
         let ppp = row.ppp.get_or_insert_with(|| PppRow {
             user: listed_as(&ethernet.name).into_bytes(),
-            // A Stop must go where its Start has gone.
+            // The accounting Stop must go to the same server group as the Start.
             identity: Some(Identity {
                 accounted_user: ethernet.name.clone().into_bytes(),
                 server_group: self.accounting.clone(),
@@ -69,7 +70,7 @@ pub fn listed_as(name: &str) -> String {
     format!("{PREFIX}{name}")
 }
 
-/// Where the pseudowire of a row ends.
+/// Returns the trunk and VLAN that the pseudowire is attached to.
 pub fn attachment(row: &EthernetRow) -> Attachment {
     Attachment {
         trunk: row.trunk.as_str().into(),

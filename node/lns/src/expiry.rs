@@ -17,9 +17,9 @@ const RECHECK: Duration = Duration::from_secs(600);
 pub enum ExpiryChange {
     /// The date stays as it is.
     Keep,
-    /// A login has brought no date.
+    /// Removes the date, after a login without one.
     Clear,
-    /// Seconds since 1970.
+    /// Sets the date, in seconds since 1970.
     Set(u64),
 }
 
@@ -40,8 +40,8 @@ pub fn wait(date_unix_s: u64, unix: Duration) -> Duration {
     Duration::from_secs(date_unix_s).saturating_sub(unix).min(RECHECK)
 }
 
-/// The session timeout that stands for a date `left_s` from now, or `timeout_s` if that is shorter. Never 0, which
-/// would mean no limit.
+/// Converts an expiry date `left_s` from now into a session timeout, capped at `timeout_s` if that is set.
+/// Never returns 0, which would mean no limit.
 pub fn as_timeout(left_s: u64, timeout_s: u32, row: &SessionRow, now: Now) -> u32 {
     let opened = row.ppp.as_ref().and_then(|ppp| ppp.opened());
     let lasted_s = opened.map_or(0, |at| now.table_ms.saturating_sub(at.table_ms) / 1000);
@@ -49,7 +49,7 @@ pub fn as_timeout(left_s: u64, timeout_s: u32, row: &SessionRow, now: Now) -> u3
     lasted_s.saturating_add(left_s).clamp(1, most.into()) as u32
 }
 
-/// Why the session has ended.
+/// Returns the disconnect reason for an expired session.
 pub fn reason() -> Reason {
     reason::of(Why::SessionTimeout, "the expiry date from RADIUS has passed")
 }

@@ -1,4 +1,5 @@
-//! What a subscriber was granted, in the row of the session: from there it goes on after a takeover.
+//! Stores a subscriber's grant (addresses, routes, timeouts and limits) in the session's row, so that it
+//! survives a failover.
 
 use std::net::IpAddr;
 
@@ -37,7 +38,8 @@ pub fn write(ppp: &mut PppRow, grant: &Grant) {
         .collect();
 }
 
-/// What nobody else in the cluster may have. The table takes each network once: a prefix that lies within his other one is his by that.
+/// Returns the addresses and prefixes that must be unique in the cluster. The table accepts each network only
+/// once, so a prefix that lies inside the subscriber's other prefix is omitted.
 fn unique(grant: &Grant) -> Vec<Prefix> {
     let [link, delegated] = [grant.link_prefix, grant.delegated_prefix];
     let link = link.filter(|link| delegated.is_none_or(|delegated| !delegated.contains(link)));
@@ -50,7 +52,7 @@ fn unique(grant: &Grant) -> Vec<Prefix> {
         .collect()
 }
 
-/// Keeps what was granted when the link opened before.
+/// Copies the grant from the row of the link's previous opening.
 pub fn keep(ppp: &mut PppRow, before: &PppRow) {
     ppp.addresses.clone_from(&before.addresses);
     ppp.link_prefix.clone_from(&before.link_prefix);
@@ -66,7 +68,7 @@ pub fn keep(ppp: &mut PppRow, before: &PppRow) {
     ppp.dns6.clone_from(&before.dns6);
 }
 
-/// A network as the rows have it.
+/// Converts a network to its stored form.
 pub fn prefix(net: IpNet) -> Prefix {
     Prefix {
         length: u32::from(net.prefix_len()),
@@ -74,7 +76,8 @@ pub fn prefix(net: IpNet) -> Prefix {
     }
 }
 
-/// Nothing for a session that is held to nothing: most are, and there are many.
+/// Converts a service to its stored form. Returns `None` for a session without limits, which is the common
+/// case and saves space.
 pub fn service_row(service: &Service) -> Option<ServiceRow> {
     (*service != Service::default()).then(|| ServiceRow {
         policy: service.policy.clone(),
@@ -88,7 +91,7 @@ pub fn service_row(service: &Service) -> Option<ServiceRow> {
     })
 }
 
-/// What a row says that the session is held to, except [`crate::line_rate::LineRate::of`].
+/// Reads a session's limits from its row, except for those that [`crate::line_rate::LineRate::of`] reads.
 pub fn service(row: Option<&ServiceRow>) -> Service {
     row.map_or_else(Service::default, |row| Service {
         policy: row.policy.clone(),

@@ -1,39 +1,39 @@
-//! Groups that change hands on purpose: when each of them may go.
+//! Decides when each tunnel group may move during a planned handover.
 //!
-//! What was begun is finished first: a group goes as soon as nothing of it is under way, and after [`FINISH`] in any case.
-//! So that there is an end to it, new calls are kept waiting meanwhile, none of them longer than [`HOLD`]: during the first and
-//! the last second. One that was kept waiting in the first second has its time between the two, one in the last is
+//! A group moves as soon as it has no work in progress, and after [`FINISH`] at the latest. To let a group
+//! become idle, new calls are held during the first and the last second, each for at most [`HOLD`]. A call
+//! held in the first second is processed between these two periods. A call held in the last second is
 //! answered by the next owner.
 //!
-//! Pure: it does not know what is under way, who takes a group, nor how.
+//! The caller determines what is in progress, chooses the next owner and moves the group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_protocol::Group;
 
-/// How long a new call waits for an answer at most.
+/// The longest time for which a new call is held.
 pub const HOLD: Duration = Duration::from_secs(1);
 
-/// How long what is under way may take to finish.
+/// How long work in progress may take to finish.
 pub const FINISH: Duration = Duration::from_secs(3);
 
-/// How long a group whose time has come may take to have its next owner: the session table has to agree.
+/// How long the session table may take to commit the next owner of a group that is ready to move.
 pub const LEAVE: Duration = Duration::from_secs(2);
 
-/// What a group may still do.
+/// A group's phase in a handover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Something of it is under way and finishes.
+    /// The group is finishing its work in progress.
     Finishing {
-        /// New calls wait.
+        /// Whether new calls are held.
         holds_calls: bool,
     },
-    /// The next owner is being decided: whatever arrives waits for it.
+    /// The next owner is being chosen. All incoming messages are held for that owner.
     Leaving,
 }
 
-/// See the module.
+/// The progress of a planned handover of tunnel groups.
 #[derive(Debug)]
 pub struct Handover {
     began: Duration,
@@ -42,7 +42,7 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// Of these groups, from now on.
+    /// Starts a handover of `groups`.
     pub fn new(now: Duration, groups: impl IntoIterator<Item = Group>) -> Self {
         Self {
             began: now,
@@ -51,7 +51,8 @@ impl Handover {
         }
     }
 
-    /// Lets go who may go, and forgets who is another's already. Gives those whose time has come just now.
+    /// Advances the handover, and returns the groups that have just become ready to move. Groups that another
+    /// node already owns are no longer tracked.
     pub fn handle_look(
         &mut self,
         now: Duration,
@@ -74,7 +75,7 @@ impl Handover {
         due
     }
 
-    /// Of each group that is still here.
+    /// Returns the phase of each group that this node still owns.
     pub fn phases(&self, now: Duration) -> impl Iterator<Item = (Group, Phase)> {
         let since = now.saturating_sub(self.began);
         let holds_calls = since < HOLD || since >= FINISH - HOLD;
@@ -86,17 +87,17 @@ impl Handover {
             .chain(leaving)
     }
 
-    /// Those who wait for their next owner.
+    /// Returns the groups that are waiting for their next owner.
     pub fn leaving(&self) -> impl Iterator<Item = Group> {
         self.leaving.iter().copied()
     }
 
-    /// Whether all are gone.
+    /// Returns whether all groups have moved.
     pub fn is_done(&self) -> bool {
         self.finishing.is_empty() && self.leaving.is_empty()
     }
 
-    /// Whether it is in vain: nobody can be found who takes those that are left.
+    /// Returns whether the handover has timed out, because no node took the remaining groups.
     pub fn is_in_vain(&self, now: Duration) -> bool {
         now >= self.began + FINISH + LEAVE
     }
@@ -167,7 +168,7 @@ mod tests {
     fn who_is_another_s_is_done_with_whoever_gave_it_away() {
         let mut handover = Handover::new(at(0), groups([1, 2]));
         handover.handle_look(at(0), here, |group| group == Group::new(1));
-        // The one was taken as ordered, the other because this node was thought dead.
+        // One group was handed over as planned. The other moved because this node was declared dead.
         handover.handle_look(at(100), |_| false, |_| true);
         assert!(handover.is_done());
         assert_eq!(phase(&handover, at(100), Group::new(1)), None);

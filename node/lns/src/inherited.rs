@@ -1,24 +1,27 @@
-//! Networks that a subscriber gets at once after another one, although they rest.
+//! Reassigns an address or prefix to a different user during its hold-down.
 //!
-//! For 30 s after its release the session table gives a network to its last user alone, for a node that was cut off may still forward for
-//! him. Where a RADIUS server gives it to somebody else, and all who forward have applied the release, there is
-//! nothing to wait for. The session then takes it back in its last user's name and lets it go in its own: from there on it rests
-//! for the new user, who may have it at once. All of that goes into the table as one change, together with the row in which he opens. No row
-//! before that is open, so nobody is accounted for them and nothing is forwarded by them.
+//! For 30 s after a network is released, the session table assigns it only to its previous user, because a
+//! partitioned node may still forward for that user. The wait is unnecessary if RADIUS assigns the network to
+//! another user and all forwarding nodes have applied the release. The session then claims the network under
+//! the previous user's name and releases it under the new user's name. This transfers the hold-down to the
+//! new user, who may use the network immediately.
+//!
+//! These steps go into the table as one change, together with the row that opens the session. The
+//! intermediate rows are not open, so they cause no accounting and no forwarding.
 
 use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
 
-/// A network and whose it was.
+/// A network in hold-down, and its previous user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inherited {
-    /// As the table has it.
+    /// The network as stored in the session table.
     pub network: Prefix,
-    /// Its last user.
+    /// The previous user's name.
     pub from: Vec<u8>,
 }
 
 impl Inherited {
-    /// What the session is in the table, one after the other, before it is `row`.
+    /// Returns the intermediate rows to write, in order, before `row`.
     pub fn steps(self, row: &SessionRow) -> [SessionRow; 3] {
         let heir = row.user().unwrap_or_default();
         let step = |user: &[u8], addresses: Vec<Prefix>| SessionRow {

@@ -169,8 +169,9 @@ pub fn is_connecting(row: &SessionRow) -> bool {
     }
 }
 
-/// Whether a session that starts from this row is switched, or may still be. The outbound leg is written before the inbound leg
-/// changes its kind, so the row of a call that is not online yet does not tell.
+/// Returns whether a session that starts from this row is switched, or may become switched. The outbound leg
+/// is written before the inbound leg changes its kind, so any call that is not open yet may already have an
+/// outbound leg.
 pub fn may_be_switched(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
         SessionKind::Terminated => !row.is_open(),

@@ -1,7 +1,8 @@
-//! The LNS, pure: what a tunnel, a session and the gate before them do with an input.
+//! The LNS logic without I/O: the state machines of tunnels and sessions, and the admission of new tunnels.
 //!
-//! Nothing here opens a socket, reads a clock, starts a task or draws a random number: `now` and seeds come in with the inputs,
-//! [`tunnel::Command`]s and [`session::Command`]s go out. The engines in `holdfast_control` carry them out.
+//! This crate opens no sockets, reads no clock, starts no tasks and has no source of entropy. The caller
+//! passes the time and random seeds with each input, and gets [`tunnel::Command`]s and [`session::Command`]s
+//! back. The engines in `holdfast_control` execute these commands.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
@@ -48,14 +49,14 @@ pub mod tunnel;
 pub mod v3;
 pub mod waiting;
 
-/// The clocks of an input.
+/// The current time on each clock, passed with every input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Since an arbitrary fixed origin; runs on while the machine sleeps.
+    /// Time since an arbitrary fixed origin. It keeps advancing while the machine is suspended.
     pub monotonic: Duration,
-    /// Table time in milliseconds, as last applied.
+    /// The session table's time in milliseconds, as of the last applied entry.
     pub table_ms: u64,
-    /// Elapsed time of the table in milliseconds; 0 while rows do not bear it.
+    /// The session table's elapsed time in milliseconds, or 0 while rows do not store elapsed time.
     pub elapsed_ms: u64,
 }
 
@@ -67,7 +68,7 @@ impl Now {
     }
 }
 
-/// A hash of a name that is the same at all nodes, whatever program they run (FNV-1a).
+/// Hashes a name with FNV-1a. The result is the same on all nodes and in all releases.
 pub fn fnv1a(name: &str) -> u32 {
     name.bytes().fold(0x811c_9dc5, |hash, octet| {
         (hash ^ u32::from(octet)).wrapping_mul(0x0100_0193)

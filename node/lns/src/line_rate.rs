@@ -1,7 +1,7 @@
 //! Rate limits that follow the speed of the subscriber's line.
 //!
-//! The row stores the policy's terms and the LAC's speeds separately, and every node derives the limits from both. A new speed
-//! and a new policy are therefore independent changes.
+//! The row stores the policy's settings and the LAC's speeds separately, and every node derives the limits
+//! from both. A new speed and a new policy are therefore independent changes.
 
 use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
 use holdfast_dataplane::rate::{Limit, Limits, Line, Medium};
@@ -25,7 +25,7 @@ const TAGGED: u8 = 2;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LineType {
-    /// ATM if the LAC says so, and otherwise PTM.
+    /// ATM if the LAC reports it, and otherwise PTM.
     #[default]
     Auto = 0,
     /// PPPoE on Ethernet.
@@ -36,14 +36,14 @@ pub enum LineType {
     Atm = 3,
 }
 
-/// A policy's terms for one direction.
+/// A policy's settings for limiting one direction to a share of the line speed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineRate {
-    /// Of the line's speed; 0: the rate limit does not follow the line.
+    /// The limit as a percentage of the line speed, or 0 for no such limit.
     pub percent: u8,
-    /// See there.
+    /// The line's framing, which determines the default overhead.
     pub line_type: LineType,
-    /// Bytes per packet; `None`: as the line type implies.
+    /// Overhead in bytes per packet, or `None` to derive it from the line type.
     pub overhead: Option<u8>,
 }
 
@@ -53,20 +53,21 @@ impl LineRate {
         self.percent > 0
     }
 
-    /// The terms of a session, upstream and downstream.
+    /// Reads a session's upstream and downstream settings from its row.
     pub fn of(row: &SessionRow) -> [Self; 2] {
         let rates = row.line_rates();
         [rates.up, rates.down].map(|rate| rate.map_or_else(Self::default, Self::from_row))
     }
 
-    /// Replaces them.
+    /// Writes the upstream and downstream settings into the row.
     pub fn store(row: &mut SessionRow, rates: [Self; 2]) {
         let mut stored = LineRatesRow::default();
         [stored.up, stored.down] = rates.map(|rate| rate.is_set().then(|| rate.to_row()));
         row.set_line_rates(&stored);
     }
 
-    /// The part of the session's line that these terms allow, if they are set and `speed` is known.
+    /// Returns the allowed rate and the framing of the session's line, if a percentage is set and `speed` is
+    /// known.
     pub fn line(&self, row: &SessionRow, speed: u64) -> Option<Line> {
         if !self.is_set() || speed == 0 {
             return None;
@@ -118,7 +119,8 @@ pub fn limits(row: &SessionRow) -> Limits {
     }
 }
 
-/// Bytes per packet. Where the LAC does not say, this assumes the common encapsulation: a VLAN tag, except on ATM.
+/// Returns the overhead in bytes per packet. If the LAC reports no encapsulation, assumes the common one: a
+/// VLAN tag, except on ATM.
 fn overhead(medium: Medium, [_, tagging, aal5]: [u8; 3]) -> u8 {
     let tag = |is_tagged: bool| if is_tagged { VLAN_TAG } else { 0 };
     match (medium, aal5) {

@@ -12,17 +12,18 @@ use holdfast_protocol::avp::DisconnectCause;
 
 use crate::profile::Profile;
 
-/// Why a login that requires MPPE is rejected.
+/// The reason for rejecting a login that requires MPPE but would be switched.
 pub const SWITCHED: &str = "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
-/// The same, if [`lacks_keys`].
+/// The reason for rejecting a login that requires MPPE but has no keys (see [`lacks_keys`]).
 pub const WITHOUT_KEYS: &str = "MPPE is required, but the Access-Accept allows no 128-bit keys or lacks MS-MPPE-Send-Key \
                                 and MS-MPPE-Recv-Key; with FreeRADIUS, set use_mppe = yes";
 
-/// A peer has lost the keys if it has complained about most packets for this long, and at least this often.
+/// The minimum duration and number of error reports before a peer is considered to have lost key
+/// synchronization.
 const COMPLAINING: Duration = Duration::from_secs(5);
 const COMPLAINTS: u64 = 10;
 
-/// Complaints are forgotten after a pause of this length.
+/// The count is reset after this long without an error report.
 const COMPLAINT_MEMORY: Duration = Duration::from_secs(60);
 
 /// Whether the login has used MS-CHAPv2, and still has no keys.
@@ -64,7 +65,7 @@ pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
     });
 }
 
-/// What the LAC is told if the peer refuses required encryption (RFC 3145 §3.1).
+/// Returns the disconnect cause for the LAC if the peer refuses required encryption (RFC 3145 §3.1).
 pub fn refused() -> DisconnectCause {
     const COMPULSORY_ENCRYPTION: u16 = 4;
     DisconnectCause {
@@ -75,8 +76,8 @@ pub fn refused() -> DisconnectCause {
     }
 }
 
-/// Whether the peer says that it could not use a packet. Linux answers a count that seems late with a Reset-Request, and
-/// a packet that decrypts to garbage with a Protocol-Reject.
+/// Returns whether the frame reports a packet that the peer could not decrypt. Linux sends a Reset-Request
+/// for a coherency count that seems late, and a Protocol-Reject for a packet that decrypts to garbage.
 pub fn is_complaint(frame: &[u8]) -> bool {
     Frame::parse(frame).is_ok_and(|frame| {
         let said = (frame.protocol, frame.information[0]);
@@ -87,8 +88,9 @@ pub fn is_complaint(frame: &[u8]) -> bool {
     })
 }
 
-/// Tells a peer that has lost the keys from one that only gets some packets late. The first complains about nearly
-/// every packet. This happens after more than 2,048 lost packets in a row, and only a new login repairs it.
+/// Distinguishes a peer that has lost key synchronization from one that only gets some packets late. The
+/// former reports an error for nearly every packet. This happens after more than 2,048 consecutive lost
+/// packets, and only a new login repairs it.
 #[derive(Debug)]
 pub struct Complaints {
     since: Duration,
@@ -108,7 +110,7 @@ impl Complaints {
         }
     }
 
-    /// Counts a complaint, and returns whether the peer has lost the keys.
+    /// Counts an error report, and returns whether the peer has lost key synchronization.
     pub fn note(&mut self, now: Duration, sent: u64) -> bool {
         if now >= self.last + COMPLAINT_MEMORY {
             *self = Self::new(now, sent);
@@ -117,7 +119,7 @@ impl Complaints {
         if self.count < COMPLAINTS || now < self.since + COMPLAINING {
             return false;
         }
-        // Far more complaints than packets cannot be about these packets.
+        // If there are far more reports than sent packets, the packets cannot be their cause.
         let is_lost = (self.count / 2..=self.count * 2).contains(&sent.saturating_sub(self.sent_before));
         *self = Self::new(now, sent);
         is_lost

@@ -1,4 +1,4 @@
-//! A cache of the DNS names of other LNSs. Pure: the caller runs the lookups and reports their results.
+//! DNS cache for the names of remote LNSs. The caller runs the lookups and reports their results.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::endpoint::is_unicast;
 
-/// How long addresses are used before the name is resolved again. The system resolver does not tell the TTL.
+/// How long addresses are used before the name is resolved again. The system resolver does not report the
+/// TTL.
 const FRESH: Duration = Duration::from_secs(60);
 /// How long addresses are still used while their name cannot be resolved.
 const STALE: Duration = Duration::from_secs(600);
@@ -15,21 +16,21 @@ const STALE: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long callers wait for a lookup.
 const WAIT: Duration = Duration::from_secs(5);
-/// The same if the previous lookup failed, so that a DNS outage does not delay every call.
+/// The shorter timeout after a failed lookup, so that a DNS outage does not delay every call.
 const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Lookups that run at the same time; further ones start when one has ended.
+/// Maximum concurrent lookups. Further lookups are deferred.
 pub const LOOKUPS_MAX: usize = 32;
-/// Cached names; the one that was resolved longest ago makes room.
+/// Maximum cached names. The least recently resolved name is evicted.
 const NAMES_MAX: usize = 4_096;
-/// Addresses used of one name.
+/// Maximum addresses stored per name.
 const ADDRESSES_MAX: usize = 16;
 
-/// What is known of a name.
+/// The cached result for a DNS name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// From the last successful lookup, sorted.
+    /// The sorted addresses from the last successful lookup.
     pub addresses: Vec<IpAddr>,
-    /// A newer answer is worth waiting for.
+    /// Whether a lookup is pending and has not timed out.
     pub is_pending: bool,
     /// Why the last lookup failed.
     pub error: Option<String>,
@@ -40,13 +41,13 @@ pub struct Answer {
 pub enum Lookup {
     /// The cache is fresh, or a lookup is running.
     NotNeeded,
-    /// Resolve it, and call [`Names::handle_result`].
+    /// The caller must resolve the name and call [`Names::handle_result`].
     Start,
     /// [`LOOKUPS_MAX`] lookups are running: ask again later.
     Deferred,
 }
 
-/// The cache.
+/// Caches the addresses of DNS names, and limits concurrent lookups.
 #[derive(Debug, Default)]
 pub struct Names {
     entries: BTreeMap<Arc<str>, Entry>,
@@ -82,7 +83,7 @@ impl Names {
         Lookup::Start
     }
 
-    /// What the cache has.
+    /// Returns the cached result for `host`.
     pub fn answer(&self, now: Duration, host: &str) -> Answer {
         let Some(entry) = self.entries.get(host) else {
             return Answer {
@@ -104,7 +105,7 @@ impl Names {
         }
     }
 
-    /// The result of a lookup that [`Self::refresh`] asked for.
+    /// Stores the result of a lookup that [`Self::refresh`] requested.
     pub fn handle_result(&mut self, now: Duration, host: &str, result: Result<Vec<IpAddr>, String>) {
         let Some(entry) = self.entries.get_mut(host).filter(|entry| entry.is_running) else {
             return;
@@ -124,7 +125,7 @@ impl Names {
         }
     }
 
-    /// An address of this name did not work: the name may point elsewhere by now.
+    /// Marks a name for a new lookup because one of its addresses failed. The DNS record may have changed.
     pub fn expire(&mut self, host: &str) {
         if let Some(entry) = self.entries.get_mut(host) {
             entry.fresh_until = entry.fresh_until.min(entry.started + PAUSE);

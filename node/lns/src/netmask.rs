@@ -29,7 +29,7 @@ pub fn wide_route(ppp: &PppRow) -> Option<Ipv4Net> {
     (is_from_radius && !is_framed && is_wide(network) && network.contains(&address)).then_some(network)
 }
 
-/// Keeps [`wide_route`] from finding a route in a new row that has none from a netmask.
+/// Stores the last Framed-Route twice if [`wide_route`] would otherwise take it for the route of a netmask.
 pub(crate) fn protect_framed_route(ppp: &mut PppRow) {
     if wide_route(ppp).is_some() {
         ppp.routes.extend(ppp.routes.last().cloned());

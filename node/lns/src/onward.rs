@@ -1,12 +1,12 @@
-//! How a session that is passed on finds an LNS that takes it. Pure.
+//! Tunnel switching: tries the candidate LNSs in order until one accepts the session.
 //!
 //! ```text
-//!            ┌── silence, refusal: the next LNS ──┐
-//!            v                                    │
-//!  ──> a tunnel to the first ──> its answer ──────┴──> there, until the call ends
+//!         ┌─── timeout or refusal: next LNS ───┐
+//!         v                                    │
+//!  ──> find a tunnel ──> wait for the answer ──┴──> switched until the call ends
 //! ```
 //!
-//! `T` says where an LNS is. Which tunnel leads there is the shell's to know, and it may have to open one first.
+//! `T` identifies an LNS. The caller finds the tunnel to it, and may have to open one first.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,78 +17,80 @@ use holdfast_protocol::{SessionIds, TunnelId};
 
 use crate::reason;
 
-/// An LNS that has not taken the call after this long is left for the next one.
+/// Time that an LNS has to accept the call before the next LNS is tried.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
-/// An LNS to which there is no tunnel after this long, not even a half-open one, is left for the next one.
+/// Time to get at least a half-open tunnel to an LNS before the next LNS is tried.
 const TUNNEL_LIMIT: Duration = Duration::from_secs(10);
-/// While a tunnel is being opened it is looked for so often.
+/// How often to check for a tunnel that is being opened.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// Frames of the subscriber that are kept until an LNS has taken him: his first requests, which he would repeat only after seconds.
+/// Maximum subscriber frames buffered until an LNS accepts the call. The subscriber would retransmit these
+/// first requests only after seconds.
 const FRAMES_MAX: usize = 8;
 
-/// A call that carries a session, and which attempt to pass the session on it came from.
+/// The number of a switching attempt, and the outbound call that it placed.
 pub type Attempt = (u32, SessionIds);
 
-/// Of two calls for one session, the one that was not the latest attempt: it carries nothing, and has to go. Attempts are counted round the
-/// end of their range.
+/// Given two outbound calls for one session, returns the call of the older attempt, which is unused and must
+/// be cleared. Attempt numbers wrap around.
 pub fn outdated((latest, known): Attempt, (attempt, call): Attempt) -> Option<SessionIds> {
     let is_older = attempt.wrapping_sub(latest) > u32::MAX / 2;
     (known != call).then_some(if is_older { call } else { known })
 }
 
-/// What is to be done for it.
+/// An action or event that the caller must handle.
 #[derive(Debug, PartialEq)]
 pub enum Command<T> {
-    /// Find a tunnel to [`PassedOn::target`], and tell [`PassedOn::handle_tunnel`].
+    /// Find a tunnel to [`PassedOn::target`], and pass the result to [`PassedOn::handle_tunnel`].
     FindTunnel,
-    /// The call that this tunnel was to bring is no longer wanted.
+    /// Cancel the call that this tunnel was asked to place.
     GiveUp(TunnelId),
-    /// This LNS does not take him, and the next one is tried.
+    /// An LNS did not accept the call, and the next one is tried.
     NotTaken {
-        /// Who.
+        /// The LNS that failed.
         target: T,
-        /// What it said.
+        /// Why the attempt failed.
         reason: Arc<Reason>,
-        /// Whether it said nothing.
+        /// Whether the LNS was unresponsive.
         is_silent: bool,
     },
-    /// An LNS has taken him.
+    /// An LNS has accepted the call.
     Taken(SessionIds),
-    /// To the LNS that has him.
+    /// Send a PPP frame on the outbound call.
     SendFrame(SessionIds, Vec<u8>),
-    /// Nobody takes him, or who had taken him ended it.
+    /// No LNS accepted the call, or the LNS that accepted it has ended it.
     Over(Arc<Reason>),
 }
 
-/// See the module.
+/// The state machine that selects the next LNS for a switched session and tracks the outbound call.
 #[derive(Debug)]
 pub struct PassedOn<T> {
-    /// Still to be tried; the first one is being tried.
+    /// The remaining LNSs. The first is the current target.
     targets: VecDeque<T>,
     attempt: u32,
-    /// Which tunnel was told to bring the call.
+    /// The tunnel that was asked to place the call.
     asked: Option<TunnelId>,
-    /// The call that carries it.
+    /// The outbound call, once an LNS has accepted it.
     call: Option<SessionIds>,
     frames: Vec<Vec<u8>>,
-    /// Hashes of the frames that had waited for the call, and have been sent.
+    /// Hashes of the buffered frames that were sent when the call was accepted.
     released: Vec<u64>,
     last: Arc<Reason>,
-    /// When the current target got its turn.
+    /// When the attempt at the current target began.
     waits_since: Option<Duration>,
     wake_at: Option<Duration>,
     commands: VecDeque<Command<T>>,
 }
 
 impl<T> PassedOn<T> {
-    /// Begins to look. Later attempts have higher numbers, at whichever node: `first` is the table's time.
+    /// Starts with the first target. `first` is the first attempt number. It comes from the table's time, so
+    /// that later attempts have higher numbers on any node.
     pub fn begin(targets: VecDeque<T>, first: u32) -> Self {
         let mut passed = Self::new(targets, first);
         passed.find_tunnel();
         passed
     }
 
-    /// As a new owner finds it: this call carries it.
+    /// Restores the state of a session that is already switched to `call`.
     pub fn standing(call: SessionIds, attempt: u32) -> Self {
         Self {
             call: Some(call),
@@ -111,19 +113,20 @@ impl<T> PassedOn<T> {
         }
     }
 
-    /// Who is being tried, or has taken him.
+    /// Returns the LNS that is being tried or has accepted the call.
     pub fn target(&self) -> Option<&T> {
         self.targets.front()
     }
 
-    /// The number that the call is to bear.
+    /// Returns the attempt number to store with the outbound call.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// The next thing to do.
+    /// Returns the next command.
     pub fn poll_output(&mut self) -> Option<Command<T>> {
-        // Decided this late because the shell may add a target when it hears that the last one has failed.
+        // Check this only now, because the caller may add a target while it handles the last target's
+        // failure.
         Some(match self.commands.pop_front()? {
             Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last.clone()),
             command => command,
@@ -146,7 +149,8 @@ impl<T> PassedOn<T> {
         self.targets.push_back(target);
     }
 
-    /// Instead of [`Self::handle_tunnel`]: the current target stands for these, as a DNS name does for its addresses.
+    /// Replaces the current target with `targets`, such as a DNS name with its addresses. Called instead of
+    /// [`Self::handle_tunnel`].
     pub fn replace_target(&mut self, targets: Vec<T>) {
         self.targets.pop_front();
         for target in targets.into_iter().rev() {
@@ -156,19 +160,19 @@ impl<T> PassedOn<T> {
         self.find_tunnel();
     }
 
-    /// Instead of [`Self::handle_tunnel`]: the current target cannot be dialled.
+    /// Skips the current target because it cannot be dialled. Called instead of [`Self::handle_tunnel`].
     pub fn handle_unusable(&mut self, reason: Reason) {
         self.try_next(Arc::new(reason), false);
     }
 
-    /// This tunnel was told to bring the call; `None`: it is being opened.
+    /// Records the tunnel that was asked to place the call. `None` means that a tunnel is still being opened.
     pub fn handle_tunnel(&mut self, now: Duration, tunnel: Option<TunnelId>) {
         self.asked = tunnel;
         self.waits_since.get_or_insert(now);
         self.wake_at = Some(now + tunnel.map_or(LOOK_AGAIN, |_| ANSWER_LIMIT));
     }
 
-    /// The LNS has not answered in time, or its tunnel may be there now.
+    /// Moves to the next LNS if the current one has timed out, or polls again for its tunnel.
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.wake_at.is_none_or(|at| at > now) {
             return;
@@ -201,7 +205,7 @@ impl<T> PassedOn<T> {
         self.find_tunnel();
     }
 
-    /// What became of the call that was to carry it in this attempt, or carries it.
+    /// Handles the acceptance, failure or end of the outbound call of `attempt`.
     pub fn handle_outcome(&mut self, now: Duration, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
         if attempt != self.attempt {
             return;
@@ -222,7 +226,7 @@ impl<T> PassedOn<T> {
             }
             Ok(_) => {}
             Err(reason) if self.call.is_some() => self.commands.push_back(Command::Over(reason)),
-            // Its tunnel is not born yet, or has just been filled or closed.
+            // The tunnel's actor has not started yet, or the tunnel has just become full or closed.
             Err(reason) if reason.why() == Why::Unknown => self.handle_tunnel(now, None),
             Err(reason) => {
                 let is_silent = reason.why() == Why::OnwardSilent;
@@ -231,7 +235,8 @@ impl<T> PassedOn<T> {
         }
     }
 
-    /// A frame that was not passed on by itself: the call is not there yet, or it was not then.
+    /// Sends or buffers a subscriber's frame that the packet path could not switch, because the outbound call
+    /// did not exist yet.
     pub fn handle_frame(&mut self, frame: Vec<u8>) {
         // A retransmission that another node has relayed can arrive after the link has opened, and would restart it.
         let hash = crate::acceptor::hash(&frame);

@@ -1,28 +1,29 @@
-//! Which orders of RADIUS servers a session has followed: each is followed once, whichever node hears it and however often it is recorded
-//! and sent again (RFC 5176 §6.3).
+//! Replay protection for CoA requests (RFC 5176 §6.3). A session applies each request once, whichever node
+//! receives it.
 //!
-//! The row keeps the last ones, each by its Event-Timestamp and the signature of the packet, and of those that it had to forget the newest
-//! Event-Timestamp. One that is not among them and is no newer than what was forgotten could be a forgotten one, and is not followed. No
-//! clock is asked: an order that comes late, behind newer ones, is followed as long as the session remembers back to its second.
+//! The row stores the Event-Timestamp and signature of the most recent requests, and the newest
+//! Event-Timestamp that was evicted. An unknown request that is no newer than that timestamp could be an
+//! evicted one, so it is not applied. The local clock is not used: a request that arrives out of order is
+//! applied if the stored history reaches back to its timestamp.
 
 use holdfast_cluster::records::{FollowedOrder, Orders, SessionRow};
 use serde::{Deserialize, Serialize};
 
-/// Orders that a session remembers.
+/// Number of CoA requests stored per session.
 pub const ORDERS_REMEMBERED: usize = 8;
 
-/// An order, told from all others.
+/// Uniquely identifies a CoA request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mark {
-    /// Its Event-Timestamp: seconds since 1970.
+    /// The Event-Timestamp, in seconds since 1970.
     pub made_at: u32,
-    /// The first octets of its Request Authenticator, which nobody without the secret can choose.
+    /// The first eight octets of the Request Authenticator, which cannot be chosen without the secret.
     pub signature: u64,
 }
 
 impl Mark {
-    /// By what the packet says.
+    /// Builds the identifier from a request's Event-Timestamp and Request Authenticator.
     pub fn new(made_at: u32, authenticator: [u8; 16]) -> Self {
         let first = authenticator.first_chunk().copied().expect("it has 16 octets");
         Self {
@@ -32,25 +33,26 @@ impl Mark {
     }
 }
 
-/// How an order stands to a session.
+/// Whether a session has already applied a CoA request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is yet to be followed.
+    /// The request has not been applied yet.
     New,
-    /// It was followed.
+    /// The request has already been applied.
     Followed,
-    /// It may have been followed and forgotten, or would be forgotten at once: so many newer ones were followed.
+    /// The request is older than the stored history. It may have been applied and evicted, or would be
+    /// evicted immediately.
     Forgotten,
 }
 
-/// How the order stands to the session with this row.
+/// Checks a request against the history in the session's row.
 pub fn standing(row: &SessionRow, mark: Mark) -> Standing {
     let Some(orders) = &row.orders else {
         return Standing::New;
     };
     let is_it = |order: &FollowedOrder| order.signature == mark.signature && order.made_at == mark.made_at;
     let is_newer = |order: &FollowedOrder| order.made_at > mark.made_at;
-    // There would be no room to remember it.
+    // The history is full of newer requests, so this one could not be stored.
     let has_no_room = orders.followed.len() >= ORDERS_REMEMBERED && orders.followed.iter().all(is_newer);
     match orders.followed.iter().any(is_it) {
         true => Standing::Followed,
@@ -59,7 +61,8 @@ pub fn standing(row: &SessionRow, mark: Mark) -> Standing {
     }
 }
 
-/// Writes it into the row of a session that follows it; of too many the one that was made first is forgotten.
+/// Records an applied request in the row. If the history is full, evicts the request with the oldest
+/// timestamp.
 pub fn note(row: &mut SessionRow, mark: Mark) {
     let orders = row.orders.get_or_insert_with(Orders::default);
     orders.followed.push(FollowedOrder {
@@ -93,7 +96,7 @@ mod tests {
         assert_eq!(standing(&row, mark(100, 1)), Standing::New);
         note(&mut row, mark(100, 1));
         assert_eq!(standing(&row, mark(100, 1)), Standing::Followed);
-        // Another one of the same second, and one that was made earlier and comes later.
+        // A different request from the same second, and an older request that arrives late.
         assert_eq!(standing(&row, mark(100, 2)), Standing::New);
         assert_eq!(standing(&row, mark(90, 3)), Standing::New);
         assert_eq!(standing(&row, mark(101, 1)), Standing::New);
@@ -106,7 +109,7 @@ mod tests {
             note(&mut row, mark(100 + number as u32, number));
         }
         assert_eq!(row.orders.as_ref().map(|orders| orders.followed.len()), Some(8));
-        // 100 and 101 are forgotten.
+        // Timestamps 100 and 101 have been evicted.
         assert_eq!(standing(&row, mark(100, 0)), Standing::Forgotten);
         assert_eq!(standing(&row, mark(101, 1)), Standing::Forgotten);
         assert_eq!(standing(&row, mark(101, 77)), Standing::Forgotten, "who knows");
@@ -115,7 +118,7 @@ mod tests {
         assert_eq!(standing(&row, mark(110, 77)), Standing::New);
     }
 
-    /// An order that nobody would remember is not followed; whatever was followed is remembered at first.
+    /// A request is applied only if it can then be stored in the history.
     #[test]
     fn a_late_order_among_many() {
         let mut row = SessionRow::default();

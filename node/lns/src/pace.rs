@@ -1,8 +1,8 @@
-//! How often something may happen: some times at once, then once in an interval. One number, since each session has one.
+//! A token bucket for events: allows a burst, then one event per interval.
 
 use std::time::Duration;
 
-/// See the module.
+/// A token bucket stored as a single timestamp, because every session has one.
 #[derive(Clone, Debug, Default)]
 pub struct Pace {
     /// When the bucket is full again, in nanoseconds.
@@ -26,13 +26,15 @@ impl Pace {
         self.full_at_ns = self.full_at_ns.saturating_sub(interval.as_nanos() as u64);
     }
 
-    /// Whether it may happen now; if so it counts.
+    /// Takes a token if one is available, and returns whether the event is allowed. `at_once` is the burst
+    /// size.
     pub fn allows(&mut self, now: Duration, at_once: u32, interval: Duration) -> bool {
         self.take(whole_millis(now), at_once, whole_millis(interval))
             .is_ok()
     }
 
-    /// How long it waits, which is one interval at most, however much else waits at the same time; it counts in any case.
+    /// Charges an event to the bucket and returns how long to delay it. The delay is at most one interval,
+    /// however many events are waiting.
     pub fn wait(&mut self, now: Duration, at_once: u32, interval: Duration) -> Duration {
         let (now, interval) = (whole_millis(now), whole_millis(interval));
         let Err(wait) = self.take(now, at_once, interval) else {

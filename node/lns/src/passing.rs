@@ -1,12 +1,13 @@
-//! What another LNS is told of a session that is passed on to it, and what the LAC is told of its end. Pure.
+//! Tunnel switching: which AVPs of the LAC's call are relayed to the next LNS, and how the end of the call is
+//! reported back to the LAC.
 //!
-//! | of the LAC's call | goes along |
+//! | AVPs of the LAC's call | Relayed |
 //! |---|---|
 //! | serial number, bearer, speeds, framing, private group | always |
-//! | calling and called number, sub-address, physical channel | unless switched off |
-//! | access line attributes (RFC 5515) | unless switched off |
-//! | proxy LCP and authentication | unless switched off, and only to who shares a secret with us: the password is hidden by it |
-//! | sequencing required | never: it is about the data between the LAC and us |
+//! | calling and called number, sub-address, physical channel | unless disabled |
+//! | access line attributes (RFC 5515) | unless disabled |
+//! | proxy LCP and authentication | unless disabled, and only with a tunnel secret to hide the password |
+//! | sequencing required | never: it applies only between the LAC and this node |
 
 use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{Onward, PppRow, Reason, SessionRow, Why};
@@ -23,24 +24,26 @@ use crate::profile::Identity;
 use crate::reason::{self, End};
 use crate::{Now, rows, terminate_cause};
 
-/// Bytes of the longest frame that counts as a keepalive: an LCP echo with its magic number and four bytes of data. Every IP packet is longer.
+/// The largest frame that is treated as a keepalive: an LCP echo with its magic number and four bytes of
+/// data. Every IP packet is longer.
 const KEEPALIVE_BYTES: u64 = 16;
 
-/// Stands where a real id comes later.
+/// A placeholder that the connection replaces with the real session ID.
 const ANY: SessionId = SessionId::new(1).expect("not zero");
 
-/// What goes along besides the call itself.
+/// Which optional AVPs are relayed to the next LNS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Told {
     /// Calling and called number.
     pub numbers: bool,
-    /// What the access node says of the line (RFC 5515).
+    /// Access line attributes (RFC 5515).
     pub line: bool,
-    /// The outcome of LCP and authentication.
+    /// Proxy LCP and proxy authentication.
     pub proxy: bool,
 }
 
-/// The call for a session with this row. `random_vector` hides what is secret.
+/// Builds the ICRQ and ICCN of the outbound call for a session. `random_vector` is used to hide sensitive
+/// AVPs.
 pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: [u8; 16]) -> Dial {
     let proxy = proxy.filter(|_| told.proxy);
     let text = |text: &[u8]| (told.numbers && !text.is_empty()).then(|| text.to_vec());
@@ -77,7 +80,8 @@ pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: 
     }
 }
 
-/// The same as a LAC would tell it, of a subscriber whom this node has asked who he is. `None`: the method has no number of its own.
+/// Builds proxy LCP and authentication AVPs, as a LAC would, for a subscriber whose credentials this node has
+/// collected. Returns `None` if the method has no Proxy Authen Type.
 pub fn proxy(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
     let (kind, challenge, response) = match &request.credential {
         Credential::Pap { password } => (proxy_authen::PAP, None, password.expose().to_vec()),
@@ -98,7 +102,8 @@ pub fn proxy(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
     })
 }
 
-/// The row of a session once another LNS has taken it. To accounting, and to whoever looks for him, he is online.
+/// Builds the row of a session that the next LNS has accepted. Accounting and session lists then show the
+/// subscriber as online.
 pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now: Now) -> SessionRow {
     let mut ppp = PppRow {
         user: user.to_vec(),
@@ -123,19 +128,20 @@ pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now:
 /// The accounting and the time limits of a switched session.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
-    /// Who he is to RADIUS.
+    /// The subscriber's RADIUS identity.
     pub identity: Identity,
-    /// Seconds between two interim records; 0: as configured.
+    /// Seconds between interim accounting records, or 0 for the configured interval.
     pub interim_interval_s: u32,
-    /// Seconds that the session may last; 0: any.
+    /// Session timeout in seconds, or 0 for none.
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.
     pub expires_unix_s: Option<u64>,
-    /// Seconds without user data after which it ends; 0: never.
+    /// Idle timeout in seconds without user data, or 0 for none.
     pub idle_timeout_s: u32,
 }
 
-/// Whether a change is only about time limits and accounting, which is all that a switched session has here.
+/// Returns whether a change affects only time limits and accounting. Nothing else can be applied to a
+/// switched session.
 pub fn can_apply(change: &Change) -> bool {
     let rest = Change {
         session_timeout_s: None,
@@ -149,24 +155,25 @@ pub fn can_apply(change: &Change) -> bool {
     rest.is_empty()
 }
 
-/// What a switched session has moved in both directions.
+/// A switched session's traffic, summed over both directions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Moved {
     /// PPP frames.
     pub frames: u64,
-    /// Their bytes.
+    /// Total size of the frames.
     pub bytes: u64,
 }
 
 impl Moved {
-    /// Whether there was more than LCP echoes since `before`. The fast path switches frames unread, so their average size has to tell.
+    /// Returns whether there was traffic other than LCP echoes since `before`. The fast path does not inspect
+    /// switched frames, so this is inferred from their average size.
     pub fn has_data_since(self, before: Self) -> bool {
         let frames = self.frames.saturating_sub(before.frames);
         self.bytes.saturating_sub(before.bytes) > frames.saturating_mul(KEEPALIVE_BYTES)
     }
 }
 
-/// Why a tunnel to another LNS is down, in words.
+/// Describes why a tunnel to the next LNS closed.
 pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
     let (what, said) = match closed {
         CloseReason::NoAnswer => ("the LNS does not answer", Vec::new()),
@@ -194,12 +201,12 @@ pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
     [what.as_bytes(), separator.as_bytes(), &said].concat()
 }
 
-/// How accounting and the history record the end of a session that the next LNS ended, or that no LNS accepted. The PPP Disconnect Cause
-/// (RFC 3145) in its CDN tells the same causes apart as for a local session.
+/// Returns the terminate cause and reason for a session that the next LNS ended, or that no LNS accepted. The
+/// PPP Disconnect Cause (RFC 3145) in the CDN distinguishes the same causes as for a local session.
 pub fn end(reason: &Reason) -> End {
     let told = cdn_of_next(reason).map(|cdn| cdn.disconnect).unwrap_or_default();
     let is_told = |cause: &Cause| {
-        // Implementations disagree on the direction, except for who hung up.
+        // Implementations disagree on the direction field, except when it indicates which side hung up.
         let is_any_direction = !matches!(cause, Cause::Terminated(_));
         let direction = cause.direction() as u8;
         told.iter()
@@ -233,7 +240,7 @@ fn cdn_of_next(reason: &Reason) -> Option<Cdn> {
     }
 }
 
-/// What the LAC is told: the other LNS's own words, if it said any.
+/// Builds the CDN for the LAC. If the next LNS sent a CDN, its contents are relayed.
 pub fn cdn(reason: &Reason) -> Cdn {
     if let Some(cdn) = cdn_of_next(reason) {
         return Cdn {

@@ -1,15 +1,16 @@
-//! When a line of our own that is down is dialled again. Pure.
+//! Exponential backoff for redialling a site-to-site tunnel that is down.
 
 use std::time::Duration;
 
-/// Between the first two attempts; it doubles with each further one.
+/// Delay between the first two attempts. It doubles with each further attempt.
 const FIRST: Duration = Duration::from_secs(1);
-/// Between two attempts at most.
+/// Maximum delay between two attempts.
 const LONGEST: Duration = Duration::from_secs(60);
-/// A line that was up for so long is dialled as if it had never failed.
+/// The backoff is reset when a link has been up for this long.
 const STABLE: Duration = Duration::from_secs(60);
 
-/// At once, then after 1, 2, 4 and more seconds, give or take a tenth, so that the lines of a far end that was away do not all come at once.
+/// Redials immediately, then after 1, 2, 4 and more seconds. A jitter of ±10 % keeps all links to a recovered
+/// peer from reconnecting at the same time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Patience {
     attempts: u32,
@@ -18,7 +19,7 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// The line is up.
+    /// Records that the link is up.
     pub fn note_up(&mut self, now: Duration) {
         let since = *self.up_since.get_or_insert(now);
         if now.saturating_sub(since) >= STABLE {
@@ -26,7 +27,7 @@ impl Patience {
         }
     }
 
-    /// The line is down: whether it is dialled now.
+    /// Records that the link is down. Returns whether to dial now, and if so schedules the next attempt.
     pub fn dials(&mut self, now: Duration, random: u16) -> bool {
         self.up_since = None;
         if now < self.next {
@@ -43,7 +44,7 @@ impl Patience {
 mod tests {
     use super::*;
 
-    /// The seconds of all attempts until `end`, where each fails at once.
+    /// Returns the times in seconds of all attempts until `end`, if each fails immediately.
     fn attempts(patience: &mut Patience, from: u64, end: u64) -> Vec<u64> {
         let all = from * 10..end * 10;
         let dials = all.filter(|tenth| patience.dials(Duration::from_millis(tenth * 100), 10));
@@ -57,7 +58,7 @@ mod tests {
             attempts(&mut patience, 100, 300),
             [100, 101, 103, 107, 115, 131, 163, 223, 283]
         );
-        // Up for a moment, and for longer.
+        // A short uptime does not reset the backoff, but a long one does.
         patience.note_up(Duration::from_secs(350));
         patience.note_up(Duration::from_secs(355));
         assert_eq!(attempts(&mut patience, 356, 400), [356]);

@@ -1,7 +1,8 @@
-//! What an authenticated subscriber is to get, whether the configuration or a RADIUS server said so.
+//! The settings that a local user entry or a RADIUS server authorizes for a subscriber.
 //!
-//! A profile is a wish: addresses and prefixes are picked afterwards, and the session table has the last word. The result stands in the session's row
-//! ([`holdfast_cluster::records::PppRow`]), which CoA, accounting and the next owner go by.
+//! A profile is only a request: addresses and prefixes are allocated afterwards, and the session table can
+//! refuse them. The result is stored in the session's row ([`holdfast_cluster::records::PppRow`]), which CoA,
+//! accounting and the next owner use.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -11,65 +12,65 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::endpoint::Endpoint;
 
-/// See the module.
+/// The addresses, routes, limits and accounting settings authorized for a subscriber.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
-    /// Whose sessions count together, and whose address is whose.
+    /// The user name that session limits and address ownership are keyed by.
     pub user: String,
-    /// `None`: no IPv4 for this subscriber.
+    /// The source of the IPv4 address, or `None` for no IPv4.
     pub ipv4: Option<Assignment>,
-    /// The prefix announced on the link. `None`: none.
+    /// The prefix announced on the link, if any.
     pub link_prefix: Option<PrefixAssignment>,
-    /// The prefix delegated by DHCPv6. `None`: none.
+    /// The prefix delegated by DHCPv6, if any.
     pub delegated_prefix: Option<PrefixAssignment>,
-    /// The subscriber's interface identifier (RFC 5072). `None`: the subscriber's own choice.
+    /// The subscriber's interface identifier (RFC 5072). With `None`, the subscriber chooses it.
     pub interface_id: Option<[u8; 8]>,
     /// Networks behind the subscriber.
     pub routes: Vec<Route>,
     /// The network of a Framed-IP-Netmask. Once the login is granted, it is either the last of `routes` or `None`.
     pub network: Option<Ipv4Net>,
-    /// Name servers offered in IPCP; empty: as configured.
+    /// DNS servers offered in IPCP. If empty, the configured servers are used.
     pub dns: Vec<Ipv4Addr>,
-    /// Name servers offered by Router Advertisements and DHCPv6; empty: as configured.
+    /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.
     pub dns6: Vec<Ipv6Addr>,
-    /// To what the session is held.
+    /// Rate limits, filters and MTU.
     pub service: Service,
-    /// Seconds that the session may last; 0: any.
+    /// Session timeout in seconds, or 0 for none.
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.
     pub expires_unix_s: Option<u64>,
-    /// Seconds without user data after which it ends; 0: never.
+    /// Idle timeout in seconds without user data, or 0 for none.
     pub idle_timeout_s: u32,
-    /// Seconds between two interim records; 0: as configured.
+    /// Seconds between interim accounting records, or 0 for the configured interval.
     pub interim_interval_s: u32,
-    /// Sessions of the user at once; `None`: any number.
+    /// Maximum concurrent sessions of the user, or `None` for no limit.
     pub max_sessions: Option<u32>,
-    /// What RADIUS wants back.
+    /// Attributes to send back to RADIUS in later requests.
     pub identity: Identity,
     /// Shown to the subscriber in the PAP Ack or CHAP Success.
     pub message: Vec<u8>,
-    /// For [`holdfast_ppp::Verdict::Accept`].
+    /// The MS-CHAPv2 success message, for [`holdfast_ppp::Verdict::Accept`].
     pub ms_chap_success: Option<Vec<u8>>,
-    /// Whether the session uses MPPE. `None`: as the LAC's profile says.
+    /// Whether the session uses MPPE. With `None`, the LAC profile decides.
     pub mppe: Option<Mode>,
-    /// From MS-CHAPv2.
+    /// The MPPE keys derived from MS-CHAPv2.
     pub mppe_keys: Option<Keys>,
-    /// LNSs that are to serve him instead, the preferred one first; empty: we do.
+    /// The LNSs to switch the session to, in order of preference. If empty, the session is terminated here.
     pub next: Vec<NextLns>,
 }
 
-/// An LNS to which a server wants a session switched.
+/// An LNS that a RADIUS server has named as a target for tunnel switching.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextLns {
-    /// Where it is.
+    /// The LNS's address or DNS name.
     pub endpoint: Endpoint,
-    /// When it is tried.
+    /// Determines the order in which LNSs are tried.
     pub priority: Priority,
-    /// Shared with it.
+    /// The tunnel secret.
     pub secret: Option<Secret>,
-    /// Sessions with the same one share a tunnel.
+    /// The Tunnel-Assignment-ID. Sessions with the same ID share a tunnel.
     pub assignment: String,
-    /// As we call ourselves there; `None`: as everywhere.
+    /// The Host Name to send to this LNS, or `None` for the default.
     pub host_name: Option<String>,
 }
 
@@ -93,70 +94,72 @@ pub struct Priority {
 /// Where a user's address comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Assignment {
-    /// Always this one.
+    /// A static address.
     Fixed(Ipv4Addr),
-    /// A free one of this pool, or of the first.
+    /// A free address from the named pool, or from the first pool.
     Pool(Option<String>),
 }
 
 /// Where a user's prefix comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PrefixAssignment {
-    /// Always this one.
+    /// A static prefix.
     Fixed(Ipv6Net),
-    /// A free one of this pool, or of the first that has such prefixes.
+    /// A free prefix from the named pool, or from the first pool that has such prefixes.
     Pool(Option<String>),
 }
 
 /// A network behind the subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Which.
+    /// The destination network.
     pub net: IpNet,
-    /// Of sessions with the same route the one with the lowest metric has it.
+    /// If several sessions have the same route, the lowest metric wins.
     pub metric: u32,
 }
 
-/// How a session is held to its product.
+/// A session's rate limits, filters and MTU.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
-    /// Name of a policy of the configuration; empty: none.
+    /// The name of a configured policy, or empty for none.
     pub policy: String,
-    /// Of another one, by which the direction to the subscriber goes; empty: both go by `policy`. Empty too once the rates are known.
+    /// The name of a separate downstream policy. It is empty if `policy` covers both directions, and once the
+    /// rates are resolved.
     pub policy_down: String,
-    /// bit/s from the subscriber; 0: unlimited.
+    /// Upstream rate limit in bit/s, or 0 for unlimited.
     pub rate_up: u64,
-    /// bit/s to the subscriber; 0: unlimited.
+    /// Downstream rate limit in bit/s, or 0 for unlimited.
     pub rate_down: u64,
-    /// Octets; 0: as the rate implies.
+    /// Upstream burst size in bytes, or 0 to derive it from the rate.
     pub burst_up: u32,
-    /// Octets; 0: as the rate implies.
+    /// Downstream burst size in bytes, or 0 to derive it from the rate.
     pub burst_down: u32,
-    /// The further limit by the speed of the line, upstream.
+    /// Additional upstream limit, derived from the line speed.
     pub line_up: crate::line_rate::LineRate,
-    /// The same downstream.
+    /// Additional downstream limit, derived from the line speed.
     pub line_down: crate::line_rate::LineRate,
-    /// Names of filters of the configuration, in the order in which they apply.
+    /// Names of configured filters, in the order in which they apply.
     pub filters: Vec<String>,
-    /// Rules of the subscriber's own, as a filter's are written ([`holdfast_dataplane::filter`]); they come after the filters.
+    /// Per-subscriber rules in the syntax of [`holdfast_dataplane::filter`]. They apply after the named
+    /// filters.
     pub rules: Vec<String>,
-    /// The largest IP packet to the subscriber in octets; 0: as the link has it.
+    /// The largest IP packet sent to the subscriber, in bytes, or 0 for the link's MTU.
     pub mtu: u16,
 }
 
-/// Who the subscriber is to RADIUS.
+/// The RADIUS attributes that identify a subscriber in later requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// User-Name of the Access-Accept, where it is another than the subscriber gave.
+    /// The User-Name of the Access-Accept, if it differs from the login name.
     pub accounted_user: Vec<u8>,
     /// Chargeable-User-Identity (RFC 4372).
     pub chargeable_user: Vec<u8>,
-    /// Class, each instance as it came.
+    /// All Class attributes, as received.
     pub classes: Vec<Vec<u8>>,
     /// State (RFC 2865 §5.24).
     pub state: Vec<u8>,
     /// Termination-Action (RFC 2865 §5.29).
     pub termination_action: u32,
-    /// The group of servers that granted the session; empty: the users of the configuration.
+    /// The server group that accepted the login, or empty for a local user.
     pub server_group: String,
 }

@@ -1,17 +1,19 @@
-//! Changes of one tunnel on their way to the session table.
+//! Tracks and resubmits a tunnel's proposed changes until the session table accepts them.
 //!
-//! Each change carries the next revision. Verdicts come in order; until one comes, whatever its change lets out stays held.
-//! A proposal can vanish (a leader that dies, a queue that overflowed), so the owner sends all that are in flight again,
-//! in order, after [`RESUBMIT_AFTER`], or twice the time that the table's last verdict took if that is longer; `apply` knows a
-//! resubmission by its revision. A table that is busy is told nothing new by repetitions, and who makes them does nothing else.
+//! Each change carries the next revision, and results arrive in order. The output that depends on a change is
+//! held until then. A proposal can be lost when a leader dies or a queue overflows, so all proposals in
+//! flight are resubmitted in order. `apply` recognizes a resubmission by its revision.
+//!
+//! The timeout is [`RESUBMIT_AFTER`], or twice the last commit latency if that is longer. Resubmitting to a
+//! busy table would only waste the time of both sides.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use holdfast_planted_bugs::{Bug, is_planted};
 
-/// How long an unanswered proposal waits before it is sent again. Doubles with each try up to [`RESUBMIT_CAP`], so that a
-/// slow disk is not buried under repetitions.
+/// The minimum time before an unanswered proposal is resubmitted. It doubles with each try up to
+/// [`RESUBMIT_CAP`], so that resubmissions do not overload a slow disk.
 pub const RESUBMIT_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest wait between two tries.
@@ -20,11 +22,11 @@ pub const RESUBMIT_CAP: Duration = Duration::from_millis(3200);
 /// A change, its revision, and what to do once it is accepted.
 #[derive(Debug)]
 pub struct InFlight<C, A> {
-    /// The tunnel's revision that this change makes.
+    /// The tunnel's revision after this change.
     pub revision: u64,
-    /// The change as proposed; sent again as it is.
+    /// The proposed change. It is resubmitted unmodified.
     pub change: C,
-    /// What acceptance sets free.
+    /// The actions that are held until the change is accepted.
     pub on_accept: A,
     proposed_at: Duration,
 }
@@ -36,12 +38,12 @@ pub struct Proposals<C, A> {
     revision: u64,
     resubmit_at: Option<Duration>,
     wait: Duration,
-    /// How long the table last took to accept a change, here or elsewhere.
+    /// The most recent commit latency of this or another tunnel.
     table_took: Duration,
 }
 
 impl<C, A> Proposals<C, A> {
-    /// Nothing in flight over a row of this revision.
+    /// Creates an empty queue for a row at `revision`.
     pub fn new(revision: u64) -> Self {
         Self {
             in_flight: VecDeque::new(),
@@ -52,12 +54,12 @@ impl<C, A> Proposals<C, A> {
         }
     }
 
-    /// How long the table last took to accept a change, as far as is known here.
+    /// Returns the most recent known commit latency.
     pub fn table_took(&self) -> Duration {
         self.table_took
     }
 
-    /// It took another tunnel so long just now.
+    /// Sets the commit latency that another tunnel has just measured.
     pub fn set_table_took(&mut self, took: Duration) {
         self.table_took = took;
         if self.in_flight.is_empty() {
@@ -74,7 +76,7 @@ impl<C, A> Proposals<C, A> {
         self.revision + 1
     }
 
-    /// Notes a change that is being proposed now; `change` must carry [`Self::next_revision`].
+    /// Records a change that is being proposed now. `change` must carry [`Self::next_revision`].
     pub fn push(&mut self, now: Duration, change: C, on_accept: A) {
         self.revision += 1;
         self.in_flight.push_back(InFlight {
@@ -88,7 +90,8 @@ impl<C, A> Proposals<C, A> {
         }
     }
 
-    /// The table accepted `revision`: takes out the oldest change up to it. Call until `None`.
+    /// Removes and returns the oldest change that the accepted `revision` covers. Call repeatedly until it
+    /// returns `None`.
     pub fn pop_accepted(&mut self, now: Duration, revision: u64) -> Option<InFlight<C, A>> {
         if self.in_flight.front()?.revision > revision {
             return None;
@@ -100,7 +103,8 @@ impl<C, A> Proposals<C, A> {
         Some(accepted)
     }
 
-    /// All unanswered changes, in order, to be altered: what was proposed before is void. They have to be sent now.
+    /// Returns all unanswered changes for modification, after their earlier proposals have become invalid.
+    /// The caller must resubmit them now.
     pub fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlight<C, A>> {
         self.wait = self.patience();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
@@ -128,7 +132,7 @@ impl<C, A> Proposals<C, A> {
         self.in_flight.iter().map(|in_flight| &in_flight.change)
     }
 
-    /// What waits for the acceptance of each unanswered change, in order.
+    /// Returns the held actions of each unanswered change, in order.
     pub fn pending(&self) -> impl Iterator<Item = &A> {
         self.in_flight.iter().map(|in_flight| &in_flight.on_accept)
     }

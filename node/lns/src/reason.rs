@@ -1,6 +1,7 @@
-//! Why a session ends, in full: for support. It goes with the session's removal through the table's log, so every node hears of it.
+//! Builds the detailed disconnect reasons that support staff see. A reason is replicated with the session's
+//! removal, so every node receives it.
 //!
-//! Accounting has a number for it, which says far less ([`super::terminate_cause`]).
+//! Accounting uses a much coarser code ([`super::terminate_cause`]).
 
 use holdfast_cluster::records::{CloseReason as CloseReasonRow, Reason, Why};
 use holdfast_ppp::{AuthMethod, Cause, Direction, Ncp};
@@ -11,21 +12,21 @@ use holdfast_protocol::{CallEnd, CloseReason};
 
 use super::terminate_cause;
 
-/// Octets of what somebody outside said.
+/// Maximum length in bytes of a reason's detail text, which may come from a peer.
 pub const DETAIL_MAX: usize = 256;
-/// Octets of a name.
+/// Maximum length of a user name in bytes.
 const USER_MAX: usize = 253;
 
-/// An end as accounting is told it, and as people are.
+/// Why a session ended, both as an accounting code and in detail.
 #[derive(Clone, Debug, PartialEq)]
 pub struct End {
     /// Acct-Terminate-Cause (RFC 2866 §5.10).
     pub terminate_cause: u32,
-    /// For people.
+    /// The detailed reason for operators.
     pub reason: Reason,
 }
 
-/// Where nothing more is known than accounting is told.
+/// Derives a generic reason when only the Acct-Terminate-Cause is known.
 impl From<u32> for End {
     fn from(terminate_cause: u32) -> Self {
         let why = match terminate_cause {
@@ -47,7 +48,7 @@ impl From<u32> for End {
     }
 }
 
-/// A reason with what there is to say of it, which is cut to [`DETAIL_MAX`].
+/// Builds a reason. `detail` is truncated to [`DETAIL_MAX`].
 pub fn of(why: Why, detail: impl AsRef<[u8]>) -> Reason {
     let detail = detail.as_ref();
     Reason {
@@ -57,7 +58,7 @@ pub fn of(why: Why, detail: impl AsRef<[u8]>) -> Reason {
     }
 }
 
-/// The same of a subscriber whose link never opened.
+/// Adds the user name to the reason, for a subscriber whose link never opened.
 pub fn of_user(reason: Reason, user: &[u8]) -> Reason {
     Reason {
         user: user[..user.len().min(USER_MAX)].to_vec(),
@@ -68,31 +69,32 @@ pub fn of_user(reason: Reason, user: &[u8]) -> Reason {
 /// Starts the detail of a reason that concerns the setup of a LAC's tunnel. [`Why`] cannot gain a variant for that.
 pub const NO_TUNNEL: &[u8] = b"tunnel setup failed: ";
 
-/// For a LAC whose tunnel was refused by either side.
+/// Builds the reason for a LAC's tunnel that either side refused.
 pub fn of_refused_tunnel(why: Why, text: impl AsRef<[u8]>) -> Reason {
     of(why, [NO_TUNNEL, text.as_ref()].concat())
 }
 
-/// For a refused L2TPv3 call. `name` is `None` if the request could not be matched to a `[[pseudowire]]`.
+/// Builds the reason for a refused L2TPv3 call. `name` is `None` if the request could not be matched to a
+/// `[[pseudowire]]`.
 pub fn of_refused_pseudowire(name: Option<&str>, text: &[u8]) -> Reason {
     let user = crate::ethernet::listed_as(name.unwrap_or("(unidentified)"));
     of_user(of(Why::CallRefused, text), user.as_bytes())
 }
 
-/// Adds what the peer has said.
+/// Appends the peer's message text to the detail.
 pub fn with_text(mut reason: Reason, text: &[u8]) -> Reason {
     reason.detail = joined([&reason.detail, text], "; ");
     reason.detail.truncate(DETAIL_MAX);
     reason
 }
 
-/// The parts that are not empty.
+/// Joins the parts that are not empty.
 pub fn joined<'a>(parts: impl IntoIterator<Item = &'a [u8]>, separator: &str) -> Vec<u8> {
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     parts.join(separator.as_bytes())
 }
 
-/// Of a link that ended by itself.
+/// Converts the cause with which a subscriber's PPP link ended into a reason.
 pub fn of_link(cause: Cause) -> Reason {
     let (why, detail) = match cause {
         Cause::Administrative => (Why::Operator, String::new()),
@@ -151,7 +153,7 @@ const fn ncp_name(ncp: Ncp) -> &'static str {
     }
 }
 
-/// Of a line of our own, at whose other end is no subscriber.
+/// Converts the cause with which a site-to-site PPP link ended into a reason.
 pub fn of_own_link(cause: Cause) -> Reason {
     let reason = of_link(cause);
     let why = match reason.why() {
@@ -166,7 +168,8 @@ pub fn of_own_link(cause: Cause) -> Reason {
     }
 }
 
-/// For a call that ended other than by our word. `was_connected`: it had got as far as PPP.
+/// Builds the reason for a call that the peer or the L2TP layer ended. `was_connected` is whether the call
+/// had reached PPP.
 pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
     match end {
         CallEnd::Peer(Some(cdn)) => {
@@ -184,7 +187,7 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
     }
 }
 
-/// For a line of our own that ended other than by our word.
+/// Builds the reason for a site-to-site call that the peer or the L2TP layer ended.
 pub fn of_own_call(end: &CallEnd) -> Reason {
     let mut reason = of_call(end, true);
     if matches!(reason.why(), Why::LacCleared | Why::LineLost) {
@@ -193,7 +196,7 @@ pub fn of_own_call(end: &CallEnd) -> Reason {
     reason
 }
 
-/// For an outgoing call to a site that has ended before its OCCN.
+/// Builds the reason for an outgoing call to a site that ended before its OCCN.
 pub fn of_unanswered_call(end: &CallEnd) -> Reason {
     let cdn = match end {
         CallEnd::Peer(Some(cdn)) => cdn,
@@ -212,10 +215,11 @@ pub fn of_unanswered_call(end: &CallEnd) -> Reason {
     of(why, [outcome.as_bytes(), b", ", &said_in_cdn(cdn)].concat())
 }
 
-/// For the sessions of a tunnel that ended; `own` is what we said of it if the end is ours.
+/// Builds the reason for the sessions of a closed tunnel. `own` is the reason to use if this node closed the
+/// tunnel on purpose.
 pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
     match end {
-        // Nobody has ordered it.
+        // The close was not requested, so the L2TP layer caused it.
         CloseReason::Local(result) if own.why() == Why::Unknown => of(Why::Protocol, &result.text),
         CloseReason::Local(_) => own,
         CloseReason::Peer(Some(result)) => of(Why::LacClosedTunnel, said_by_lac(result, &result.text)),
@@ -225,13 +229,13 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
     }
 }
 
-/// What we say when another line does the work.
+/// The message sent when a site-to-site tunnel is closed because it is redundant.
 pub const SPARE: &str = "another line does the work";
 
-/// For a tunnel of ours that never opened, by the reason in its row.
+/// Builds the reason for an outbound tunnel that never opened, from the close reason in its row.
 pub fn of_unopened(said: Option<&CloseReasonRow>) -> Reason {
     match said {
-        // Whoever has noticed it: the tunnel's secret is another one, or our name is not allowed.
+        // Either side may have detected this: the tunnel secrets differ, or our host name is not allowed.
         Some(said) if said.result_code == stop_result::NOT_AUTHORIZED.into() => {
             of(Why::SiteRefused, &said.message)
         }
@@ -245,7 +249,7 @@ pub fn of_unopened(said: Option<&CloseReasonRow>) -> Reason {
     }
 }
 
-/// The result code, the PPP Disconnect Cause Codes (RFC 3145) and the Q.931 cause, each with its text.
+/// Formats a CDN's result code, PPP Disconnect Cause Codes (RFC 3145) and Q.931 cause, each with its text.
 fn said_in_cdn(cdn: &Cdn) -> Vec<u8> {
     let ppp = cdn
         .disconnect

@@ -1,13 +1,15 @@
-//! Who dials again and again without end, such as a router that is refused or whose link fails, or all lines of a LAC that flaps.
+//! Throttles the logins of access lines that redial in a loop, such as a rejected CPE, a faulty line, or all
+//! lines of a flapping LAC.
 //!
-//! Each call that is judged costs all nodes some changes, the RADIUS servers a question and two records, and the log two lines. So a line may call
-//! some times at once, as routers do after a power cut; from then on its subscriber is judged once in an interval. He waits in his call, and
-//! nobody waits for him.
+//! Each login costs several table changes on all nodes, a RADIUS request, two accounting records and two log
+//! lines. A line may therefore log in a few times in a burst, as CPEs do after a power cut, and then once per
+//! interval. A throttled subscriber waits in its own call and does not delay others.
 //!
-//! Some LACs send one number for all lines, and some providers have one user name for all. So a line is whoever has the same of all that is known, and
-//! as many calls as there are under that at a time may each dial as often. What one of them waits does not grow with the others.
+//! Some LACs send one calling number for all lines, and some providers use one user name for all subscribers.
+//! A line is therefore identified by all known attributes together, and its burst size is multiplied by its
+//! number of concurrent calls. A call's delay does not grow with that number.
 //!
-//! Pure. It is forgotten with the process, and a takeover begins it anew.
+//! The state is only in memory, so a restart or failover resets it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
@@ -19,16 +21,18 @@ use holdfast_cluster::records::SessionRow;
 
 use super::pace::Pace;
 
-/// Calls of a line that are judged at once.
+/// Logins per line that are processed without delay.
 pub const CALLS_AT_ONCE: u32 = 5;
 
-/// From then on one is judged in this time, which is also the longest that one waits. Clients wait for 10 s and more.
+/// The interval between logins after the burst, which is also the maximum delay. Clients wait for 10 s or
+/// more.
 pub const CALL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Lines that are remembered; twice as many, in two generations. Beyond it the longest unheard are forgotten, and may call at once again.
+/// Maximum lines tracked in each of two generations. Beyond that, the least recently seen lines are evicted
+/// and get a new burst.
 pub const LINES_MAX: usize = 65_536;
 
-/// See the module. Lines are known by a digest that nobody outside can foresee.
+/// The login rate limits of all access lines. Lines are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
 pub struct Redials {
     recent: HashMap<u64, RedialState>,
@@ -39,16 +43,16 @@ pub struct Redials {
 #[derive(Debug, Default)]
 struct RedialState {
     pace: Pace,
-    /// Held by each of its calls too.
+    /// Each active call holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,
 }
 
-/// A call of a line, as long as it is there.
+/// A guard that counts a call towards its line until it is dropped.
 #[derive(Debug)]
 pub struct Call(#[expect(dead_code, reason = "it is counted, not read")] Arc<()>);
 
 impl Redials {
-    /// A call whose subscriber is to be judged, and how long he has to wait for that.
+    /// Registers a login attempt. Returns the call's guard, and how long to delay authentication.
     pub fn dial(
         &mut self,
         now: Duration,
@@ -56,7 +60,7 @@ impl Redials {
         row: &SessionRow,
         name: &[u8],
     ) -> (Call, Duration) {
-        // Of the line itself only what names it: its speed changes with the weather.
+        // Use only the circuit and remote IDs, because the line's speed varies.
         let circuit = row.line_attributes().filter(|attribute| attribute.number <= 2);
         let circuit: Vec<&[u8]> = circuit.map(|attribute| &attribute.value[..]).collect();
         self.dial_by((lac, &row.calling_number, circuit, name), now)
@@ -65,7 +69,8 @@ impl Redials {
     fn dial_by(&mut self, line: impl Hash, now: Duration) -> (Call, Duration) {
         let digest = self.recent.hasher().hash_one(line);
         if self.recent.len() >= LINES_MAX && !self.recent.contains_key(&digest) {
-            // Moved one by one: the map that names the lines stays.
+            // Move the entries instead of swapping the maps, because the hasher of `recent` produces the
+            // keys.
             self.earlier.clear();
             self.earlier.extend(self.recent.drain());
         }
@@ -74,7 +79,7 @@ impl Redials {
             .recent
             .entry(digest)
             .or_insert_with(|| known.unwrap_or_default());
-        // One before this may still be there, as it is being cleared.
+        // Ignore one other call, because the previous call may still be clearing.
         let others = Arc::strong_count(&line.calls).saturating_sub(2);
         let at_once =
             u32::try_from(others.max(1)).map_or(u32::MAX, |calls| calls.saturating_mul(CALLS_AT_ONCE));
@@ -91,7 +96,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// When the calls of a line are judged that dials again as soon as it was refused.
+    /// Returns the login times of a line that redials as soon as it is rejected.
     fn judged(redials: &mut Redials, line: &str, from: Duration, until: Duration) -> Vec<Duration> {
         let mut now = from;
         let mut judged = Vec::new();

@@ -1,53 +1,54 @@
-//! Repeated SCCRQs: a duplicate, or a LAC that has restarted (S-10, S-11, S-13).
+//! Distinguishes a duplicate SCCRQ from the SCCRQ of a restarted LAC (S-10, S-11, S-13).
 //!
-//! An SCCRQ names no tunnel of ours, so it is known by where it comes from and by the tunnel id that the LAC assigned
-//! ([`PeerKey`]). Under the same key the same octets are a duplicate, for the tunnel's control channel to acknowledge. A LAC
-//! that restarts may use the key again: then other octets come, or the same ones again and again although the tunnel is up. Its
-//! new tunnel is taken, and the old one goes when the new one is established, never before: an SCCRQ proves nothing.
+//! An SCCRQ has no local tunnel ID, so it is identified by its source and the tunnel ID that the LAC assigned
+//! ([`PeerKey`]). An identical SCCRQ with the same key is a duplicate, which the tunnel's control channel
+//! acknowledges. A restarted LAC may reuse the key. Its SCCRQ then either differs, or keeps arriving although
+//! the tunnel is established. The new tunnel is accepted, but the old one is closed only when the new one is
+//! established, because an SCCRQ can be forged.
 //!
-//! Pure. Who holds which key is indexed elsewhere.
+//! The caller maintains the index from keys to tunnels.
 
 use std::net::SocketAddr;
 
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_protocol::TunnelId;
 
-/// What an SCCRQ is recognised by: the peer's address and port and the tunnel ID that it assigned, which
-/// has 32 bits in L2TPv3.
+/// Identifies an SCCRQ: the peer's address and port, and the tunnel ID that it assigned (32 bits in L2TPv3).
 pub type PeerKey = (SocketAddr, u32);
 
-/// Duplicates of an SCCRQ that may come after the SCCCN: one that was overtaken on its way.
+/// Duplicates of an SCCRQ that are tolerated after the SCCCN, because the network may reorder one.
 const LATE_DUPLICATES: u32 = 1;
 
-/// What an SCCRQ under a known key is.
+/// The classification of an SCCRQ whose key is already in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeat {
-    /// The one that made this tunnel, once more: for its control channel.
+    /// A retransmission of the SCCRQ that created this tunnel. It goes to the tunnel's control channel.
     Duplicate(TunnelId),
-    /// The LAC has restarted, but two half-open tunnels never share a key: the first one ends within its ten seconds.
+    /// The LAC has restarted, but a half-open tunnel still holds the key. That tunnel times out within ten
+    /// seconds.
     Busy,
-    /// The LAC has restarted: a new tunnel is to be made.
+    /// The LAC has restarted, so a new tunnel must be created.
     Restarted,
 }
 
-/// Who answers to a [`PeerKey`].
+/// The tunnel that currently holds a [`PeerKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// Ours.
+    /// The local tunnel ID.
     pub tunnel: TunnelId,
-    /// Over the octets of its SCCRQ.
+    /// Hash of the tunnel's SCCRQ.
     sccrq_hash: u64,
-    /// Table time.
+    /// When the tunnel was created, in table time.
     created_ms: u64,
-    /// Whether its SCCCN has come.
+    /// Whether the SCCCN has arrived.
     established: bool,
-    /// Repeats of its SCCRQ seen since then.
+    /// Duplicates of the SCCRQ received after the SCCCN.
     late: u32,
     /// The established tunnel that held the key before.
     supersedes: Option<Superseded>,
 }
 
-/// An established tunnel that gave its key to the next one.
+/// An established tunnel whose key a newer tunnel has taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Superseded {
     tunnel: TunnelId,
@@ -57,7 +58,7 @@ struct Superseded {
 }
 
 impl Known {
-    /// A tunnel that is about to be proposed.
+    /// Creates the entry for a tunnel that is about to be proposed.
     pub fn claimed(tunnel: TunnelId, sccrq_hash: u64, now_ms: u64) -> Self {
         Self {
             tunnel,
@@ -69,7 +70,7 @@ impl Known {
         }
     }
 
-    /// A tunnel as the table has it.
+    /// Creates the entry from a tunnel's row.
     pub fn of_row(tunnel: TunnelId, row: &TunnelRow) -> Self {
         let sccrq_hash = row.request_hash().unwrap_or(0);
         Self {
@@ -78,12 +79,12 @@ impl Known {
         }
     }
 
-    /// Whether its SCCCN has come.
+    /// Returns whether the SCCCN has arrived.
     pub fn is_established(&self) -> bool {
         self.established
     }
 
-    /// Judges an SCCRQ that came under this key, and counts it.
+    /// Classifies an SCCRQ with this key, and counts late duplicates.
     pub fn judge(&mut self, sccrq_hash: u64) -> Repeat {
         let same = self.sccrq_hash == sccrq_hash;
         match (self.established, same) {
@@ -101,7 +102,8 @@ impl Known {
         }
     }
 
-    /// Another tunnel wants the key. `false` if this one is half-open and keeps it.
+    /// Transfers the key to the tunnel `to`. Returns `false` if the current holder is half-open and therefore
+    /// keeps the key.
     pub fn give_way(&mut self, to: Self) -> bool {
         if !self.established {
             return false;
@@ -118,7 +120,7 @@ impl Known {
         true
     }
 
-    /// The claim came to nothing: who has the key again.
+    /// Withdraws a failed claim, and returns the previous holder of the key.
     pub fn withdrawn(self) -> Option<Self> {
         self.supersedes.map(|earlier| Self {
             tunnel: earlier.tunnel,
@@ -130,13 +132,13 @@ impl Known {
         })
     }
 
-    /// The table has a live row of a tunnel under this key: of this one, or, when the process has just started, of the one
-    /// before or after it.
+    /// Updates the entry from a live row with this key. The row is the holder's or, just after a process
+    /// start, that of its predecessor or successor.
     pub fn note(&mut self, row: Self) {
         if self.tunnel == row.tunnel {
             self.established = row.established;
         } else if self.supersedes.is_none_or(|earlier| earlier.tunnel != row.tunnel) {
-            // Table time runs in steps: of two of the same age the one that is known already is the later one.
+            // Table time advances in steps. On a tie, the current holder is treated as the newer tunnel.
             let (mut older, newer) = if row.created_ms > self.created_ms {
                 (*self, row)
             } else {
@@ -148,12 +150,12 @@ impl Known {
         }
     }
 
-    /// Whether `tunnel` has to go: this one is up and took its key.
+    /// Returns whether the holder is established and has superseded `tunnel`, which must then be closed.
     pub fn has_replaced(&self, tunnel: TunnelId) -> bool {
         self.established && self.supersedes.is_some_and(|earlier| earlier.tunnel == tunnel)
     }
 
-    /// The tunnel that has to go now that `tunnel` is up. Told once.
+    /// Returns, only once, the old tunnel that must be closed now that `tunnel` is established.
     pub fn take_superseded(&mut self, tunnel: TunnelId) -> Option<TunnelId> {
         if self.tunnel == tunnel && self.established {
             self.supersedes.take().map(|earlier| earlier.tunnel)

@@ -1,4 +1,4 @@
-//! Rows of the session table from and to the plain structures of `protocol` and `ppp`.
+//! Converts between session table rows and the types of the `protocol` and `ppp` crates.
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
@@ -22,10 +22,10 @@ use super::kind::L2tpCall;
 use super::session::{Grant, SEQUENCE_BLOCK};
 use super::{Now, access_line, granted, mppe, terminate_cause, v3};
 
-/// What a tunnel's connection is born from.
+/// Builds the snapshot from which a tunnel's connection is restored.
 ///
 /// # Panics
-/// If the row has no ids; rows in the table have.
+/// If the row has no tunnel ID. Rows from the table always have one.
 pub fn snapshot(
     row: &TunnelRow,
     sessions: &[Arc<SessionRow>],
@@ -62,7 +62,8 @@ pub fn snapshot(
     }
 }
 
-/// Loads some rows into the CPU's cache. Their cache misses overlap here, and would follow each other in the work on each row.
+/// Prefetches rows into the CPU cache. The cache misses overlap here, but would be sequential while each row
+/// is processed.
 pub fn fetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
     for row in rows.clone() {
         let ppp = row.ppp.as_ref().map(|ppp| {
@@ -161,7 +162,7 @@ pub(crate) fn peer_tunnel_id(connection: &Connection) -> Option<u32> {
     )
 }
 
-/// The row's state for a connection's.
+/// Converts a connection's state to the state stored in its row.
 pub fn tunnel_state(state: State) -> TunnelState {
     match state {
         State::WaitCtlReply | State::WaitCtlConn => TunnelState::HalfOpen,
@@ -183,7 +184,7 @@ fn connection_state(row: &TunnelRow) -> State {
     }
 }
 
-/// Why a tunnel ended, for its row.
+/// Converts a tunnel's close reason to its stored form.
 pub fn close_reason(reason: &CloseReason) -> CloseReasonRow {
     let (result, by_peer) = match reason {
         CloseReason::Peer(result) => (result.as_ref(), true),
@@ -202,7 +203,7 @@ pub fn close_reason(reason: &CloseReason) -> CloseReasonRow {
     }
 }
 
-/// A session's first row: what the ICRQ brought.
+/// Builds a session's first row from its ICRQ.
 pub fn session_from_icrq(
     tunnel: TunnelId,
     session: SessionId,
@@ -229,7 +230,8 @@ pub fn session_from_icrq(
     row
 }
 
-/// What the ICCN adds. It is acknowledged and never resent, so all of it is kept, but for the proxy AVPs: they hold passwords.
+/// Adds the ICCN's values to the row. The LAC never resends an acknowledged ICCN, so everything is stored
+/// except the proxy AVPs, which contain passwords.
 pub fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
     row.state = SessionState::Connected.into();
     row.tx_speed = u64::from(iccn.tx_speed);
@@ -242,7 +244,7 @@ pub fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
     }
 }
 
-/// The row's PPP part when a link opens.
+/// Builds the PPP part of the row when a link opens.
 pub fn ppp_row(
     link: &OpenLink,
     grant: Option<&Grant>,
@@ -276,8 +278,8 @@ pub fn ppp_row(
     row
 }
 
-/// The largest packet for the subscriber, octets, that the link may carry: what he takes, what he is held to, and what the
-/// configuration has for all.
+/// Returns the downstream MTU in bytes: the lowest of the peer's MRU, the session's own MTU and the
+/// configured MTU, allowing for MPPE.
 pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
     let Some(ppp) = ppp else { return configured };
     let lower = |mtu: u16, limit: u32| if limit > 0 { mtu.min(low16(limit)) } else { mtu };
@@ -285,7 +287,7 @@ pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
     lower(link, ppp.service.as_ref().map_or(0, |service| service.mtu))
 }
 
-/// What an open link is born from.
+/// Reads the state from which an open PPP link is restored.
 pub fn open_link(ppp: &PppRow) -> OpenLink {
     OpenLink {
         local_magic: ppp.local_magic,
@@ -361,7 +363,7 @@ fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
     }
 }
 
-/// The name servers that the subscriber was given, of either family.
+/// Returns the IPv4 and IPv6 DNS servers that were assigned to the subscriber.
 pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
     let ppp = row.ppp.iter();
     let v4 = ppp
@@ -374,7 +376,7 @@ pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
     v4.chain(v6).collect()
 }
 
-/// The IPv4 addresses of the link, ours and the other end's, as far as they were told.
+/// Returns the link's local and peer IPv4 addresses, where IPCP has negotiated them.
 pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
     let ipcp = u32::from(Ncp::Ipcp.protocol());
     let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
@@ -383,7 +385,7 @@ pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
     open.map_or([None; 2], |ncp| [address(&ncp.local), address(&ncp.peer)])
 }
 
-/// Whether a protocol is open in the row.
+/// Returns whether the row marks this NCP as open.
 pub fn has_open(row: &SessionRow, ncp: Ncp) -> bool {
     let protocol = u32::from(ncp.protocol());
     let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
@@ -406,7 +408,7 @@ fn ipv4(octets: &[u8]) -> Option<Ipv4Addr> {
     <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
 }
 
-/// The row's number for a method: PPP protocol << 8 | algorithm.
+/// Encodes an authentication method for the row: PPP protocol << 8 | algorithm.
 fn auth_number(method: AuthMethod) -> u32 {
     let algorithm: u32 = match method {
         AuthMethod::Pap => 0,
@@ -423,7 +425,7 @@ pub fn auth_method(number: u32) -> Option<AuthMethod> {
         .find(|method| auth_number(*method) == number)
 }
 
-/// What the ICCN brought of the LAC's own negotiation, as PPP knows it.
+/// Converts the ICCN's proxy LCP and authentication AVPs to the `ppp` crate's type.
 pub fn ppp_proxy(proxy: &holdfast_protocol::message::Proxy) -> holdfast_ppp::Proxy {
     holdfast_ppp::Proxy {
         initial_received: proxy.initial_received_confreq.clone(),
@@ -437,7 +439,8 @@ pub fn ppp_proxy(proxy: &holdfast_protocol::message::Proxy) -> holdfast_ppp::Pro
     }
 }
 
-/// How the LAC is told that a link ended, and how accounting is (RFC 2866 §5.10).
+/// Returns the CDN for the LAC and the Acct-Terminate-Cause (RFC 2866 §5.10) for a link that ended with
+/// `cause`.
 pub fn cdn(cause: Cause) -> (Cdn, u32) {
     let mut cdn = Cdn::new(ResultCode::new(cause.cdn_result()));
     cdn.disconnect.push(DisconnectCause {
@@ -464,7 +467,7 @@ pub fn cdn(cause: Cause) -> (Cdn, u32) {
     (cdn, terminate_cause)
 }
 
-/// Where the peer of a tunnel is.
+/// Returns the address of the tunnel's peer.
 pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
     row.peer_address()
 }

@@ -1,7 +1,9 @@
-//! One session as the LNS runs it: a PPP link over a row of the session table.
+//! The state machine of one session: a PPP link backed by a row of the session table.
 //!
-//! Pure. Entering and leaving open become rows that the tunnel commits ([`SessionRequest::Put`]); the link holds its frames until
-//! the table has accepted them. Router Solicitations and DHCPv6 come here too, and are answered from the row ([`ipv6`]). Who the subscriber is and which address they get is decided elsewhere and comes in as a [`Grant`].
+//! When the link enters or leaves the open state, the session asks its tunnel to commit a new row
+//! ([`SessionRequest::Put`]). The link holds its frames until the table has accepted the row. Router
+//! Solicitations and DHCPv6 are also answered from the row ([`ipv6`]). The caller does all I/O,
+//! authentication and address allocation, and passes the result in as a [`Grant`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,12 +45,13 @@ pub use progress::{Phase, Progress};
 /// Data sequence numbers are reserved in blocks of this many, so that a successor can start after the block's end.
 pub const SEQUENCE_BLOCK: u64 = 4096;
 
-/// A subscriber may negotiate anew so often at once, and once more in each interval. Each time costs all nodes two changes, and the servers
-/// a question; routers do it after a power cut or a change of their settings.
+/// The burst size and interval that limit a subscriber's PPP renegotiations. Each renegotiation costs two
+/// table changes on all nodes and a RADIUS request. CPEs renegotiate after a power cut or a configuration
+/// change.
 const RENEWALS_AT_ONCE: u32 = 5;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a subscriber who is asked for a sign of life may take.
+/// How long a subscriber has to answer a liveness check.
 pub const SILENCE: Duration = Duration::from_secs(2);
 
 /// How long IPCP and IPV6CP wait for each other. Opening both at once saves a change on every node and an Interim-Update.
@@ -57,25 +60,27 @@ const SECOND_PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
 /// Our interface identifier: fe80::1 on every link.
 const INTERFACE_ID: InterfaceId = [0, 0, 0, 0, 0, 0, 0, 1];
 
-/// An interface identifier for a subscriber who has none: not universal (RFC 5072 §4.1), neither zero nor ours.
+/// Turns a random number into an interface identifier that is not universal (RFC 5072 §4.1), not zero and not
+/// ours.
 fn made_up(drawn: u64) -> InterfaceId {
     const UNIVERSAL: u64 = 0x02 << 56;
     (drawn & !UNIVERSAL).max(2).to_be_bytes()
 }
 
-/// What the shell has to do for its session, in order.
+/// An output of the session. The caller must execute the commands in order.
 #[derive(Debug)]
 pub enum Command {
     /// Send this PPP frame to the subscriber.
     SendFrame(Vec<u8>),
-    /// Ask who this is; the answer comes back through [`Session::handle_grant`] or [`Session::handle_refusal`].
+    /// Authenticate the subscriber, and pass the result to [`Session::handle_grant`] or
+    /// [`Session::handle_refusal`].
     Authenticate {
-        /// Names the question in the answer.
+        /// Matches the result to this request.
         serial: u32,
-        /// What the subscriber offers.
+        /// The subscriber's name and credentials.
         request: Box<AuthRequest>,
     },
-    /// Ask the tunnel.
+    /// Send this request to the session's tunnel.
     Request(SessionRequest),
     /// The subscriber is online: the Configure-Ack has just been released.
     Online,
@@ -83,19 +88,19 @@ pub enum Command {
     Renegotiated,
     /// The link is dead; the call is being cleared.
     Ended(Cause),
-    /// A frame or an attempt to count.
+    /// Increment a PPP counter.
     Count(holdfast_ppp::Counter),
-    /// An IPv6 packet between the subscriber and us to count.
+    /// Increment an IPv6 counter.
     CountIpv6(ipv6::Counter),
-    /// The subscriber negotiates anew without end: this time he has to wait.
+    /// A Configure-Request was dropped, because the subscriber renegotiates too often.
     RenewalHeld,
-    /// The subscriber, of whom a sign of life was wanted, has given one.
+    /// The subscriber has answered a liveness check.
     StillThere,
-    /// The subscriber gets no IPv6: the link carries packets of so many octets, which is too few for it.
+    /// The subscriber gets no IPv6, because this link MTU (in bytes) is too small.
     TooNarrowForIpv6(u16),
 }
 
-/// See the module.
+/// The state machine of one PPP session.
 #[derive(Debug)]
 pub struct Session {
     id: SessionId,
@@ -103,31 +108,31 @@ pub struct Session {
     link: Link,
     timeouts: Timeouts,
     grant: Option<Box<Grant>>,
-    /// While IPV6CP is open.
+    /// Router Advertisements and the DHCPv6 server, while IPV6CP is open.
     ipv6: Option<Box<Services>>,
-    /// The same on a line of our own, if a prefix is wanted.
+    /// The DHCPv6 client of a site-to-site link that requests a prefix, while IPV6CP is open.
     delegation: Option<Box<Delegation>>,
     duid: Duid,
     /// See [`Session::set_carried`].
     carried: u16,
     entropy: Entropy,
-    /// Somebody waits for a sign of life.
+    /// Whether a liveness check is in progress.
     probed: bool,
-    /// Who wants to come in, or has.
+    /// The user name that the peer sent, authenticated or not.
     name: Vec<u8>,
-    /// Somebody is being asked who he is.
+    /// Whether an authentication request is pending.
     is_judged: bool,
-    /// Why he was refused, or why the session is being ended, where the link knows less of it.
+    /// Why the login was rejected or the session is ending, if that is more specific than the link's cause.
     reason: Option<Box<Reason>>,
     renewals: Pace,
     complaints: Option<Box<Complaints>>,
-    /// Rows asked for and not accepted yet.
+    /// Rows that are proposed but not yet accepted.
     asked: VecDeque<(Serial, Arc<SessionRow>)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
 
-/// Who asked for a row, to be told of its acceptance.
+/// Why a row was proposed, which determines what happens when it is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Serial {
     Link(u32),
@@ -137,8 +142,9 @@ enum Serial {
 }
 
 impl Session {
-    /// Born from its row: open if the row is open, from LCP on otherwise. One that was being ended is ended. `proxy` is what the ICCN
-    /// brought of the LAC's own negotiation, if this is the first birth.
+    /// Starts a session from its row. An open row resumes the open link, a terminating row finishes
+    /// terminating, and any other row starts LCP. `proxy` holds the ICCN's proxy AVPs, which are available
+    /// only at the first start.
     pub fn born(
         now: Now,
         config: Arc<LinkConfig>,
@@ -185,7 +191,8 @@ impl Session {
             renewals: Pace::default(),
             complaints: None,
             asked: VecDeque::new(),
-            // Answers to an earlier core of this session may still be on their way: ours must not look like them.
+            // Start at a random serial, so that late replies to an earlier instance of this session do not
+            // match.
             next_serial: entropy.next_u64() as u32,
             entropy,
             commands: VecDeque::new(),
@@ -203,17 +210,18 @@ impl Session {
         session
     }
 
-    /// Who we are to DHCPv6 clients: the same on all nodes of the cluster.
+    /// Sets the DHCPv6 DUID, which is the same on all nodes of the cluster.
     pub fn serve_as(&mut self, duid: Duid) {
         self.duid = duid;
     }
 
-    /// The largest packet, octets, that this node can send to the subscriber, whatever he takes: told before each input, for routes change.
+    /// Sets the size in bytes of the largest packet that this node can send to the subscriber, regardless of
+    /// the MRU. Call it before each input, because routes change.
     pub fn set_carried(&mut self, octets: u16) {
         self.carried = octets;
     }
 
-    /// Our id.
+    /// Returns the local session ID.
     pub fn id(&self) -> SessionId {
         self.id
     }
@@ -228,14 +236,15 @@ impl Session {
         &self.row
     }
 
-    /// The table's own copy of the row: kept instead of ours if it says the same.
+    /// Replaces this session's copy of the row with the table's copy if they are equal, so that both share
+    /// one allocation.
     pub fn share_row(&mut self, row: Arc<SessionRow>) {
         if self.row == row {
             self.row = row;
         }
     }
 
-    /// A PPP control frame of the subscriber, or an IPv6 packet for us.
+    /// Handles a PPP control frame from the peer, or an IPv6 packet addressed to the LNS.
     pub fn handle_input(&mut self, now: Now, frame: &[u8]) {
         self.note_alive();
         let parsed = Frame::parse(frame).ok();
@@ -244,7 +253,7 @@ impl Session {
                 .renewals
                 .allows(now.monotonic, RENEWALS_AT_ONCE, RENEWAL_INTERVAL)
         {
-            // His own timer repeats it.
+            // The peer's restart timer will retransmit the request.
             self.commands.push_back(Command::RenewalHeld);
             return;
         }
@@ -271,7 +280,7 @@ impl Session {
         self.settle(now);
     }
 
-    /// Whether the frame begins the negotiation of something anew that is open.
+    /// Returns whether the frame is a Configure-Request for a protocol that is already open.
     fn leaves_open(&self, frame: Frame<'_>) -> bool {
         let is_open = match frame.protocol {
             protocol::LCP => self.link.is_established(),
@@ -292,12 +301,14 @@ impl Session {
         self.commands.extend(count.map(Command::CountIpv6));
     }
 
-    /// Something came from the subscriber at this time, by the monotonic clock: the line is alive.
+    /// Records that a packet arrived from the subscriber at the monotonic time `at`, which proves that the
+    /// line is alive.
     pub fn note_heard(&mut self, at: Duration) {
         self.link.note_received(at);
     }
 
-    /// Ends the session unless its subscriber gives a sign of life within [`SILENCE`]: he seems to dial anew.
+    /// Starts a liveness check, because the subscriber seems to have reconnected. The session ends unless the
+    /// subscriber responds within [`SILENCE`].
     pub fn probe(&mut self, now: Now) {
         if self.row.is_open() {
             self.probed = true;
@@ -312,24 +323,25 @@ impl Session {
         }
     }
 
-    /// Data came from the subscriber at some time since the last call: the line is alive and, if open, in use.
+    /// Records that the subscriber has sent data since the last call, so the line is alive and in use.
     pub fn note_data(&mut self, now: Now) {
         self.note_alive();
         self.link.note_received(now.monotonic);
         self.link.set_data_seen();
     }
 
-    /// There was user data, either way, since the last call.
+    /// Records user data in either direction since the last call, for the idle timeout.
     pub fn note_traffic(&mut self, now: Now) {
         self.timeouts.note_traffic(now.monotonic);
     }
 
-    /// The traffic of other nodes is known only up to this time.
+    /// Sets the time up to which the other nodes have reported their traffic.
     pub fn note_reports(&mut self, until: Duration) {
         self.timeouts.note_reports(until);
     }
 
-    /// The row asked for under `serial` is accepted. Answers come in order; one that is not the next was for an earlier core.
+    /// Handles the acceptance of the row proposed with `serial`. Acceptances arrive in order, so an
+    /// unexpected serial belongs to an earlier instance and is ignored.
     pub fn handle_accepted(&mut self, now: Now, serial: u32) {
         let awaited = self.next_serial.wrapping_sub(self.asked.len() as u32);
         if serial != awaited {
@@ -349,7 +361,7 @@ impl Session {
         }
         self.follow_delegation(now);
         if self.asked.is_empty() {
-            // Open sessions are many and ask seldom: give the memory back.
+            // Free the queue's memory: there are many open sessions, and they rarely propose rows.
             self.asked = VecDeque::new();
         }
         if matches!(who, Serial::Link(_)) && self.row.is_open() {
@@ -361,7 +373,7 @@ impl Session {
         }
     }
 
-    /// Half of the reserved data sequence numbers are used: reserve the next block.
+    /// Reserves the next block of data sequence numbers. Called when half of the reserved numbers are used.
     pub fn reserve_sequence(&mut self, now: Now) {
         if self.asked.iter().any(|(who, _)| *who == Serial::Sequence) {
             return;
@@ -372,7 +384,8 @@ impl Session {
         self.settle(now);
     }
 
-    /// Replaces some of what the session is held to, if it is open. Whoever wants to know what came of it looks at the table.
+    /// Proposes a change to an open session's settings. The requester reads the result from the session
+    /// table.
     pub fn change(&mut self, now: Now, change: &Change) {
         if let Some(row) = change.applied(self.latest_row()) {
             let expiry = ExpiryChange::of_coa(change.expires_unix_s);
@@ -381,12 +394,12 @@ impl Session {
         self.settle(now);
     }
 
-    /// Who wants to come in, or has, as his router has named him to this core.
+    /// Returns the user name that the CPE sent to this instance, authenticated or not.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// Lets time pass.
+    /// Handles all timers that are due.
     pub fn handle_timeout(&mut self, now: Now) {
         if let Some(cause) = self.timeouts.expired(now.monotonic) {
             self.note_ending(cause);
@@ -398,7 +411,7 @@ impl Session {
         self.settle(now);
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let own = self.timeouts.deadline();
         let ipv6 = self.ipv6.as_ref().map(|services| services.poll_timeout());
@@ -410,11 +423,11 @@ impl Session {
         [link, own, ipv6, delegation].into_iter().flatten().min()
     }
 
-    /// The next thing to do.
+    /// Returns the next command.
     pub fn poll_output(&mut self) -> Option<Command> {
         let command = self.commands.pop_front();
         if command.is_none() {
-            // Silent for most of its life: a drained queue gives its memory back.
+            // Free the empty queue's memory, because a session is idle most of the time.
             self.commands = VecDeque::new();
         }
         command
@@ -462,7 +475,8 @@ impl Session {
                     LineRate::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
                     expiry = ExpiryChange::of_login(grant.profile.expires_unix_s);
-                    // With the first protocol that opens: the next one finds them in the row.
+                    // Needed only for the first NCP that opens. After that, the networks are already in the
+                    // row.
                     inherits = std::mem::take(&mut grant.inherits);
                 }
             }
@@ -495,13 +509,14 @@ impl Session {
         }));
     }
 
-    /// The row that the next change builds upon: the newest one asked for.
+    /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.
     fn latest_row(&self) -> SessionRow {
         SessionRow::clone(self.asked.back().map_or(&self.row, |(_, row)| row))
     }
 }
 
-/// LCP, code 5, with or without address and control field (RFC 1661 §5.5).
+/// Returns whether the frame is an LCP Terminate-Request (RFC 1661 §5.5), with or without the address and
+/// control fields.
 fn is_terminate_request(frame: &[u8]) -> bool {
     let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
     frame.starts_with(&[0xc0, 0x21, 0x05])

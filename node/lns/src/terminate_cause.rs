@@ -10,24 +10,24 @@ pub const USER_REQUEST: u32 = 1;
 pub const LOST_CARRIER: u32 = 2;
 /// The LAC takes its tunnel down.
 pub const LOST_SERVICE: u32 = 3;
-/// No user data for as long as the session may idle.
+/// The idle timeout expired.
 pub const IDLE_TIMEOUT: u32 = 4;
-/// It has lasted as long as it may.
+/// The session timeout expired.
 pub const SESSION_TIMEOUT: u32 = 5;
-/// An operator ended it.
+/// An operator ended the session.
 pub const ADMIN_RESET: u32 = 6;
 /// The line, or the LAC's end of the call, is faulty.
 pub const PORT_ERROR: u32 = 8;
-/// The LNS is being shut down for good.
+/// The LNS is being shut down permanently.
 pub const NAS_REBOOT: u32 = 11;
 /// PPP failed.
 pub const SERVICE_UNAVAILABLE: u32 = 15;
-/// Something inside broke.
+/// An internal error occurred.
 pub const NAS_ERROR: u32 = 9;
-/// The subscriber's end of PPP does not do what it must.
+/// The subscriber failed authentication or PPP negotiation.
 pub const USER_ERROR: u32 = 17;
 
-/// For a call that ended other than by our word.
+/// Returns the cause for a call that the peer or the L2TP layer ended.
 pub fn of_call(end: &CallEnd) -> u32 {
     let CallEnd::Peer(Some(cdn)) = end else {
         return LOST_CARRIER;
@@ -40,7 +40,7 @@ pub fn of_call(end: &CallEnd) -> u32 {
     }
 }
 
-/// For the sessions of a tunnel that ended; `own` is what we said of it if the end is ours.
+/// Returns the cause for the sessions of a closed tunnel. `own` is the cause to use if this node closed it.
 pub fn of_tunnel(end: &CloseReason, own: u32) -> u32 {
     match end {
         CloseReason::Local(_) => own,

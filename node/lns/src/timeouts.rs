@@ -1,8 +1,9 @@
-//! How long a session may last, and how long without user data (RFC 2865 §5.27, §5.28).
+//! Enforces Session-Timeout and Idle-Timeout (RFC 2865 §5.27, §5.28).
 //!
-//! Both limits stand in the row. The first counts from when the session opened, by table time, whoever owned it since; the second
-//! counts anew with each owner. Whether there was data is looked at now and then, so a session without any may last an eighth longer.
-//! In a cluster, it also lasts until the other nodes have reported their traffic for the whole idle time.
+//! Both limits are stored in the row. The session timeout runs in table time from when the session opened,
+//! across failovers. The idle timeout restarts with each new owner. Traffic is polled, so an idle session may
+//! last an eighth longer than its limit. In a cluster, it also lasts until the other nodes have reported
+//! their traffic for the whole idle period.
 
 use std::time::Duration;
 
@@ -11,12 +12,11 @@ use holdfast_ppp::Cause;
 
 use super::Now;
 
-/// Looks at the traffic in the time that a session may idle.
+/// Number of traffic polls per idle timeout.
 const LOOKS: u32 = 8;
-/// The shortest time between two.
 const LOOK_MIN: Duration = Duration::from_secs(1);
 
-/// The limits of one session, by the monotonic clock.
+/// The session and idle deadlines of one session, on the monotonic clock.
 #[derive(Debug, Default)]
 pub struct Timeouts {
     ends_at: Option<Duration>,
@@ -26,7 +26,7 @@ pub struct Timeouts {
 #[derive(Debug)]
 struct Idle {
     limit: Duration,
-    /// The last look that found new data, or the first.
+    /// When a poll last found new traffic, or when the timer started.
     since: Duration,
     next_look: Duration,
     /// See [`Timeouts::note_reports`].
@@ -34,7 +34,7 @@ struct Idle {
 }
 
 impl Timeouts {
-    /// Goes by the row from here on.
+    /// Updates the deadlines from the row.
     pub fn follow(&mut self, now: Now, row: &SessionRow) {
         let Some(ppp) = row.ppp.as_ref().filter(|ppp| ppp.is_open()) else {
             *self = Self::default();
@@ -59,21 +59,21 @@ impl Timeouts {
         });
     }
 
-    /// There was user data since the last look, either way.
+    /// Records user data in either direction since the last poll.
     pub fn note_traffic(&mut self, now: Duration) {
         if let Some(idle) = &mut self.idle {
             idle.since = now;
         }
     }
 
-    /// The traffic of other nodes is known only up to this time.
+    /// Sets the time up to which the other nodes have reported their traffic.
     pub fn note_reports(&mut self, until: Duration) {
         if let Some(idle) = &mut self.idle {
             idle.reported_until = until;
         }
     }
 
-    /// Why the session has to end now.
+    /// Returns the cause if a timeout has expired.
     pub fn expired(&mut self, now: Duration) -> Option<Cause> {
         if self.ends_at.is_some_and(|at| now >= at) {
             self.ends_at = None;
@@ -93,7 +93,7 @@ impl Timeouts {
         Some(Cause::IdleTimeout)
     }
 
-    /// When [`Self::expired`] wants to be asked.
+    /// Returns when [`Self::expired`] must be called next.
     pub fn deadline(&self) -> Option<Duration> {
         let look = self.idle.as_ref().map(|idle| idle.next_look);
         self.ends_at.into_iter().chain(look).min()

@@ -1,8 +1,8 @@
-//! The timer table of one shard: when each tunnel and session next wants to be woken.
+//! The timer table of one shard, which holds the next deadline of each tunnel and session.
 //!
-//! A hundred thousand actors with an interval each would burn a tenth of a core; one ordered table costs a lookup
-//! when a deadline changes. Each owner has at most one deadline: the earliest of its own. Most move on before they come,
-//! so one that moves on keeps its place in the order until that comes up.
+//! A periodic timer in each of 100,000 actors would use a tenth of a core, whereas one ordered table costs a
+//! lookup per deadline change. Each actor registers only its earliest deadline. Most deadlines are postponed
+//! before they expire, so a postponed entry is re-sorted only when its old time is reached.
 
 use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
@@ -14,7 +14,7 @@ use holdfast_dataplane::routes::AssignedMap;
 /// At most one deadline per key, in order of time.
 #[derive(Debug)]
 pub struct TimerTable<K> {
-    /// The time of each key's place; its deadline is no earlier.
+    /// The keys, sorted by a time that is no later than their deadline.
     order: BTreeSet<(Duration, K)>,
     deadlines: AssignedMap<K, Deadline>,
 }
@@ -22,7 +22,7 @@ pub struct TimerTable<K> {
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
     at: Duration,
-    /// Its place in the order.
+    /// The time under which the key is sorted in `order`.
     place: Duration,
 }
 
@@ -59,12 +59,12 @@ impl<K: Copy + Eq + Ord + Hash> TimerTable<K> {
         }
     }
 
-    /// No deadline comes before this.
+    /// Returns a lower bound for the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.order.first().map(|(place, _)| *place)
     }
 
-    /// Takes out the next key whose deadline is not after `now`.
+    /// Removes and returns the next key whose deadline has been reached.
     pub fn pop_due(&mut self, now: Duration) -> Option<K> {
         loop {
             let (place, key) = *self.order.first()?;

@@ -1,4 +1,5 @@
-//! L2TPv3 in the rows of the session table, and what this node asks of an L2TPv3 peer.
+//! Stores L2TPv3 state in session table rows, and chooses the session parameters to request from an L2TPv3
+//! peer.
 
 use std::net::SocketAddr;
 
@@ -11,18 +12,18 @@ use holdfast_protocol::{SessionId, TunnelId};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CookieLength(u8);
 
-/// How this side dials with L2TPv3.
+/// The settings for an outbound L2TPv3 tunnel and its session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dialling {
-    /// For the control connection.
+    /// The digest and fallback options offered in the SCCRQ.
     pub offer: Offer,
-    /// For both the control connection and the session.
+    /// The transport of both the control connection and the session.
     pub transport: Transport,
-    /// Of the cookie that the peer must send.
+    /// The length of the cookie that the peer must send.
     pub cookie: CookieLength,
-    /// Whether the peer must number its frames.
+    /// Whether the peer must send sequence numbers.
     pub sequencing: bool,
-    /// As the operator has written it.
+    /// The Remote End ID as configured.
     pub remote_end_id: String,
 }
 
@@ -32,7 +33,7 @@ impl CookieLength {
         matches!(bytes, 0 | 4 | 8).then_some(Self(bytes))
     }
 
-    /// In bytes.
+    /// Returns the length in bytes.
     pub const fn get(self) -> u8 {
         self.0
     }
@@ -58,8 +59,8 @@ impl Dialling {
     }
 }
 
-/// What a peer is asked for that has asked for `theirs`: the same, because some peers cannot do anything else. A configured
-/// `cookie` length overrides that.
+/// Returns the data format to request from a peer that has requested `theirs`. The format is the same,
+/// because some peers support nothing else. A configured `cookie` length takes precedence.
 pub fn mirror(theirs: Format, cookie: Option<CookieLength>, random: u64) -> Format {
     let length = cookie.unwrap_or(CookieLength(theirs.cookie.as_bytes().len() as u8));
     Format {
@@ -76,7 +77,8 @@ pub fn remote_end_id(configured: &str) -> Vec<u8> {
     }
 }
 
-/// A Remote End ID for people and for RADIUS: as text if it is printable, else as a number if it has four bytes, else in hex.
+/// Formats a Remote End ID for display and for RADIUS: as text if it is printable, else as a number if it has
+/// four bytes, else in hex.
 pub fn remote_end_text(id: &[u8]) -> String {
     match (std::str::from_utf8(id), <[u8; 4]>::try_from(id)) {
         (Ok(text), _) if !text.contains(char::is_control) => text.to_owned(),
@@ -155,7 +157,8 @@ pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
     row.sequencing_required = wire.send.sequencing;
 }
 
-/// How frames go to the peer of a session, in either version. `None` until the peer has assigned its IDs.
+/// Returns the L2TPv2 or L2TPv3 encapsulation for frames to a session's peer, or `None` until the peer has
+/// assigned its IDs.
 pub fn encapsulation(peer: &SocketAddr, peer_tunnel: u32, row: &SessionRow) -> Option<Encapsulation> {
     let Some(wire) = pseudowire(row) else {
         let tunnel = TunnelId::new(peer_tunnel.try_into().ok()?)?;

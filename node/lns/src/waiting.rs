@@ -1,103 +1,107 @@
-//! SCCRQs that wait for a place among the half-open tunnels (S-9).
+//! Fair queue for SCCRQs that wait for a half-open tunnel slot (S-9).
 //!
-//! When every LAC comes back at once, honest SCCRQs alone exceed the caps of [`super::admission`]. Dropped, each would come again
-//! after 1, 2, 4, 8 s, by luck into a free place or not, and its LAC would give up after 31 s while the places stand empty most of the
-//! time. So they wait, without an answer and without a commit, and are taken one source after the other: a source that floods waits
-//! behind itself.
+//! When all LACs reconnect at once, legitimate SCCRQs exceed the limits of [`super::admission`]. If they were
+//! dropped, their retransmissions after 1, 2, 4 and 8 s would find a free slot only by chance. LACs would
+//! then give up after 31 s although the slots are empty most of the time. SCCRQs are therefore queued,
+//! without a reply or a commit, and served round robin by source address. A flooding source delays only
+//! itself.
 //!
-//! A forged SCCRQ comes once, a LAC's again after a second. So what was repeated goes before what was not, and no flood of single ones takes
-//! its room, neither that of its own source nor others'.
-//!
-//! Pure.
+//! A forged SCCRQ arrives once, whereas a real LAC retransmits after a second. Retransmitted SCCRQs therefore
+//! have priority, and SCCRQs that were seen only once never evict them, whatever their source.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::BuildHasher;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Messages that wait. Beyond it the source with the most loses its newest, or nobody has more than the newcomer, who is dropped.
+/// Maximum queued messages. When the queue is full, the source with the most messages loses its newest. If no
+/// source has more than the new message's source, the new message is dropped.
 pub const WAITING_MAX: usize = 32_768;
 
-/// Messages that wait of one source address; beyond it they are dropped.
+/// Maximum queued messages per source address. Further messages are dropped.
 pub const WAITING_PER_SOURCE_MAX: usize = 1_024;
 
-/// Octets of a message that may wait: an SCCRQ has some 100 to 300, and so many of the longest would fill the memory.
+/// Maximum size of a queued message in bytes. A typical SCCRQ has 100 to 300, and a queue full of
+/// maximum-size datagrams would exhaust memory.
 pub const WAITING_OCTETS_MAX: usize = 1_024;
 
-/// A message that its LAC has not retransmitted for this long is forgotten. A LAC retransmits after 1, 2, 4 and 8 s.
+/// A queued message expires if it is not retransmitted for this long. A LAC retransmits after 1, 2, 4 and 8
+/// s.
 pub const WAITING_TIME: Duration = Duration::from_secs(10);
 
-/// After those retransmissions, a LAC may be silent for 16 s before it gives up, 31 s after its first attempt (RFC 2661 §5.8).
-/// In a mass redial all LACs are silent together, and a node that forgot their messages would be idle.
+/// How long after its first arrival a message is kept once its LAC has sent all retransmissions. The LAC then
+/// waits 16 s before it gives up, 31 s after its first attempt (RFC 2661 §5.8). In a mass redial all LACs
+/// wait at the same time, and a node that expired their messages would be idle.
 const LAC_PATIENCE: Duration = Duration::from_secs(30);
 
-/// A message that comes again after this long is repeated; sooner, the network has doubled it.
+/// A copy that arrives after this time is a retransmission. An earlier copy was duplicated by the network.
 const REPEATED_AFTER: Duration = Duration::from_millis(500);
 
-/// Messages of which it is remembered when they came first, whether they wait or found no room: twice as many, in two generations. Of 10,000
-/// a second that is three seconds.
+/// Maximum first-arrival times stored in each of two generations, for both queued and dropped messages. At
+/// 10,000 messages per second, this covers three seconds.
 const SEEN_MAX: usize = 32_768;
 
-/// A message with tunnel id 0, as it arrived.
+/// An unparsed message with tunnel ID 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Waiter {
-    /// Who sent it.
+    /// The source address.
     pub from: SocketAddr,
-    /// Where to.
+    /// The destination address.
     pub to: SocketAddr,
-    /// Its octets.
+    /// The UDP payload.
     pub datagram: Vec<u8>,
-    /// Another node had no place for it.
+    /// Whether another node relayed the message because it could not take the tunnel.
     pub relayed: bool,
 }
 
-/// See the module. Messages are known by a digest that nobody outside can foresee.
+/// The queue of SCCRQs that wait for admission. Messages are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
 pub struct Waiting {
     waiters: HashMap<u64, Entry>,
     repeated: FairQueue,
     single: FairQueue,
-    /// When messages came first: the present generation, and the one before.
+    /// The first arrival time of each message, in a current and a previous generation.
     seen: [HashMap<u64, Duration>; 2],
 }
 
 #[derive(Debug)]
 struct Entry {
     waiter: Waiter,
-    /// When it is forgotten, unless it is retransmitted.
+    /// When the entry expires, unless the message is retransmitted.
     expires: Duration,
     is_repeated: bool,
 }
 
-/// The waiters of one priority, served round-robin by source address.
+/// The queued messages of one priority, served round robin by source address.
 #[derive(Debug, Default)]
 struct FairQueue {
-    /// By source, the first come first.
+    /// A FIFO queue per source.
     sources: HashMap<IpAddr, VecDeque<u64>>,
-    /// Sources in the order in which they are served, each once; one may have nobody left.
+    /// The sources in round-robin order, each once. A listed source's queue may be empty.
     turns: VecDeque<IpAddr>,
     in_turns: HashSet<IpAddr>,
-    /// The same by how many wait.
+    /// The sources, sorted by queue length.
     sizes: BTreeSet<(usize, IpAddr)>,
 }
 
 impl Waiting {
-    /// How many wait.
+    /// Returns the number of queued messages.
     pub fn len(&self) -> usize {
         self.waiters.len()
     }
 
-    /// Whether none waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 
-    /// Whether anything of this source waits.
+    /// Returns whether any message from `source` is queued.
     pub fn has(&self, source: IpAddr) -> bool {
         self.repeated.size(source) + self.single.size(source) > 0
     }
 
-    /// Puts a message behind those of its source and rank, or notes that it was repeated. `false` if there is no room, or it is too long.
+    /// Queues a message, or records the retransmission of a queued one. Returns `false` if the queue is full
+    /// or the message is too long.
     pub fn put(&mut self, now: Duration, waiter: &Waiter) -> bool {
         if waiter.datagram.len() > WAITING_OCTETS_MAX {
             return false;
@@ -129,8 +133,8 @@ impl Waiting {
         true
     }
 
-    /// Takes up to `most` messages, the repeated before the others and one of each source in turn, that `admit` lets in. It says for a source
-    /// whether it may have a place; `None`: nobody may now.
+    /// Dequeues up to `most` messages: retransmitted ones first, and round robin by source. `admit` returns
+    /// whether a source gets a slot, or `None` if no source can get one now.
     pub fn take(
         &mut self,
         now: Duration,
@@ -171,7 +175,7 @@ impl Waiting {
         }
     }
 
-    /// When a message came first, as far as is remembered.
+    /// Records a message's arrival, and returns its earliest known arrival time.
     fn first_seen(&mut self, now: Duration, digest: u64) -> Duration {
         let known = self.seen.iter().find_map(|seen| seen.get(&digest)).copied();
         let first = known.unwrap_or(now);
@@ -183,8 +187,9 @@ impl Waiting {
         first
     }
 
-    /// Whether there is room for one more of a source. A repeated one takes that of a single one; otherwise the source with the most of the
-    /// same rank loses its newest, if it has more.
+    /// Returns whether another message from `source` fits, evicting one if necessary. A retransmitted message
+    /// evicts one that was seen only once. Otherwise the longest queue of the same priority loses its newest
+    /// message, if it is longer than that of `source`.
     fn make_room(&mut self, source: IpAddr, is_repeated: bool) -> bool {
         let loser = if self.repeated.size(source) + self.single.size(source) >= WAITING_PER_SOURCE_MAX {
             self.single.newest(source).filter(|_| is_repeated)
@@ -232,7 +237,7 @@ impl FairQueue {
         self.sources.get(&source)?.back().copied()
     }
 
-    /// The source with the most, and how many that is.
+    /// Returns the length and source of the longest queue.
     fn largest(&self) -> Option<(usize, IpAddr)> {
         self.sizes.last().copied()
     }
@@ -257,7 +262,7 @@ impl FairQueue {
         }
     }
 
-    /// Most often it is the first or the last one.
+    /// Removes a message from its source's queue. It is usually the first or the last.
     fn remove(&mut self, source: IpAddr, digest: u64) {
         let Some(own) = self.sources.get_mut(&source) else {
             return;
@@ -359,7 +364,8 @@ mod tests {
         let (mut waiting, mut forged) = (Waiting::default(), 1_000..);
         let lac = [waiter(1, 1), waiter(2, 2)];
         let at = |milliseconds: u32| Duration::from_millis(milliseconds.into());
-        // 10,000 a second of the first LAC's address; the second one's requests come to a full house of others.
+        // Forge 10,000 messages per second from the first LAC's address. The second LAC retransmits when
+        // other sources have filled the queue.
         for millisecond in 0..1_000 {
             for message in forged.by_ref().take(10) {
                 waiting.put(at(millisecond), &waiter(1, message));

@@ -1,6 +1,7 @@
-//! The thread that measures the aggregates, exchanges the measurements with the other members, and sets the levels.
+//! The thread that measures the traffic of each aggregate, exchanges the measurements with the other members,
+//! and sets the levels.
 //!
-//! It is a thread of its own because a level that is late lets traffic exceed the rate.
+//! This work has a dedicated thread because traffic exceeds the rate limit if a level is set late.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -18,15 +19,15 @@ use crate::table::Common;
 
 /// The time between two adjustments.
 const STEP: Duration = Duration::from_millis(25);
-/// The same while there is no aggregate.
+/// The time between two steps while no aggregate is configured.
 const IDLE_STEP: Duration = Duration::from_millis(100);
-/// The report of a member that is alive counts for this long.
+/// A live member's report is used for this long after it arrives.
 const REPORT_LIFE: Duration = Duration::from_secs(1);
 
 /// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
 type Report = HashMap<String, [Load; 2]>;
 
-/// When a report arrived, and its bytes.
+/// The arrival time of a report, and the encoded report.
 type Arrived = (Instant, Arc<[u8]>);
 
 /// The last report of each member.
@@ -51,13 +52,13 @@ struct Control {
     common: Common,
     heard: Arc<Heard>,
     fast: Option<FastAggregates>,
-    /// By the name and the number of the aggregate.
+    /// The state of both directions, keyed by the aggregate's name and number.
     sides: HashMap<(String, u8), [Side; 2]>,
-    /// By number: the counters at the last step.
+    /// The byte counters at the last step, indexed by aggregate number.
     carried: Vec<[Carried; 2]>,
 }
 
-/// The thread ends when this is dropped.
+/// Handle of the control thread. Dropping the handle stops the thread.
 #[derive(Debug)]
 pub struct Thread {
     _keep: mpsc::Sender<()>,
@@ -150,10 +151,10 @@ impl Control {
         }
     }
 
-    /// Starts a new aggregate in a cluster of so many nodes.
+    /// Returns the initial state of a new aggregate in a cluster with `nodes` members.
     fn begin(&mut self, number: u8, nodes: usize) -> [Side; 2] {
         Direction::BOTH.map(|direction| {
-            // Earlier bytes under this number were those of another aggregate.
+            // Discard the bytes that an earlier aggregate with this number has counted.
             self.take_carried(number, direction);
             Side {
                 governor: Governor::new(nodes),
@@ -162,7 +163,7 @@ impl Control {
         })
     }
 
-    /// Returns this node's load.
+    /// Sets the new level for one direction of an aggregate, and returns this node's load.
     fn adjust(
         &mut self,
         (number, aggregate): (u8, &AggregateConfig),
@@ -186,7 +187,7 @@ impl Control {
         own
     }
 
-    /// The bytes of both paths since the last call.
+    /// Returns the bytes that the slow path and the fast path have forwarded since the last call.
     fn take_carried(&mut self, number: u8, direction: Direction) -> Carried {
         let mut now = self
             .common
@@ -215,7 +216,7 @@ impl Control {
         }
     }
 
-    /// The reports of the other members that are alive; `None` if this node is cut off from the majority.
+    /// Returns the reports of the other live members, or `None` if this node cannot reach a majority.
     fn others(&self) -> Option<Vec<Report>> {
         let Some(members) = &self.common.members else {
             return Some(Vec::new());

@@ -1,7 +1,9 @@
-//! Adjusts the level of one direction of one aggregate, so that the sum of its sessions fits its rate. This module does no I/O.
+//! Feedback controller that keeps the total traffic of an aggregate within its rate limit, in one direction.
+//! Its output is the level: the rate that a session gets per unit of weight. This module does no I/O.
 //!
-//! Sessions below their share do not react to the level, and the others send `level * weight`. Every node knows both sums for the
-//! whole cluster, and solves for the level. Neither sum depends on the level that a node had, so late reports do not make it swing.
+//! Sessions below their share do not react to the level, and the others send `level * weight`. Every node has
+//! both sums for the whole cluster, and solves for the level. Neither sum depends on a node's previous level,
+//! so late reports do not cause oscillation.
 
 use std::iter::Sum;
 use std::time::Duration;
@@ -10,35 +12,39 @@ use serde::{Deserialize, Serialize};
 
 /// The lowest level, in bit/s. A packet that is charged at this level delays the next one by up to 1.5 s.
 const LEVEL_MIN: f64 = 8_000.0;
-/// The part of the way to the calculated level that one step goes, because a step's measurement is noisy.
+/// Each step moves the level only by this fraction towards the calculated value, because the measurements are
+/// noisy.
 const DAMPING: f64 = 0.4;
-/// An excess is paid back in about this many seconds, so that the average fits even if the level is biased.
+/// Excess traffic is compensated within about this many seconds, so that the average meets the limit even if
+/// the level is biased.
 const REPAYMENT_S: f64 = 0.5;
-/// An excess that cannot be paid back is forgotten in about this many seconds.
+/// Excess that cannot be compensated decays within about this many seconds.
 const FORGETTING_S: f64 = 5.0;
-/// The nodes' figures for the excess approach their mean in about this many seconds. They differ when traffic has moved, because
-/// a node then counts it twice or not at all until the next reports arrive.
+/// The nodes' values for the excess converge to their mean within about this many seconds. The values differ
+/// after traffic has moved between nodes, because a node then counts that traffic twice or not at all until
+/// the next reports arrive.
 const AGREEMENT_S: f64 = 0.25;
-/// The largest excess and the largest credit, in seconds at the rate.
+/// The largest excess and the largest credit, in seconds of traffic at the rate limit.
 const DEBT_MAX_S: f64 = 1.0;
 const CREDIT_MAX_S: f64 = 0.025;
-/// Reported figures are averages over about this many seconds.
+/// Reported rates are averages over about this many seconds.
 const AVERAGE_S: f64 = 1.0;
-/// The aggregate is the bottleneck if it holds sessions back while it carries at least this part of its rate.
+/// The aggregate is the bottleneck if it throttles sessions while it carries at least this fraction of its
+/// rate limit.
 const FULL: f64 = 0.8;
 
-/// The traffic of one step.
+/// The traffic measured in one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Load {
-    /// Of all sessions, in bit/s.
+    /// The rate of all sessions, in bit/s.
     pub used: f64,
-    /// Of the sessions that are below their share, in bit/s.
+    /// The rate of the sessions that are below their share, in bit/s.
     pub free: f64,
-    /// The sum of the weights of the other sessions.
+    /// The sum of the weights of the throttled sessions.
     pub weight: f64,
     /// The excess in bits, summed over `nodes`.
     pub debt: f64,
-    /// The number of nodes whose loads this is the sum of.
+    /// The number of nodes included in this sum.
     pub nodes: f64,
 }
 
@@ -54,23 +60,24 @@ impl Sum for Load {
     }
 }
 
-/// What a node knows of the other members.
+/// The load that the other members have reported.
 #[derive(Clone, Copy, Debug)]
 pub enum Others {
-    /// Their traffic, and the number of nodes including this one.
+    /// The total traffic of the other members, and the number of nodes including this one.
     Heard(Load, usize),
     /// The node cannot reach a majority.
     CutOff,
 }
 
-/// See the module.
+/// Computes the level for one direction of one aggregate.
 #[derive(Debug)]
 pub struct Governor {
     /// In bit/s per unit of weight.
     level: f64,
-    /// The bits that have passed beyond the rate.
+    /// The bits forwarded in excess of the rate limit.
     debt: f64,
-    /// The part of the rate that this node keeps if it is cut off: its traffic, and an equal part of what was unused.
+    /// The fraction of the rate limit that this node keeps if it is isolated: its own traffic plus an equal
+    /// part of the unused capacity.
     last_share: f64,
     own_average: f64,
     average: f64,
@@ -79,7 +86,7 @@ pub struct Governor {
 }
 
 impl Governor {
-    /// For one of so many nodes.
+    /// Creates the controller for one node of a cluster with `nodes` members.
     pub fn new(nodes: usize) -> Self {
         Self {
             level: f64::MAX,
@@ -92,7 +99,8 @@ impl Governor {
         }
     }
 
-    /// The load of this node, from the bytes that it has carried at the current level, and those of them that were held back.
+    /// Computes this node's load. `bytes` were forwarded at the current level, and `held` of them were
+    /// throttled.
     pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> Load {
         let [used, held] =
             [bytes, held.min(bytes)].map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64().max(1e-6));
@@ -105,7 +113,8 @@ impl Governor {
         }
     }
 
-    /// Returns the new level for an aggregate of `rate` bit/s. Both are 0 if it only counts.
+    /// Returns the new level for an aggregate that is limited to `rate` bit/s. Rate and level are 0 if the
+    /// aggregate only counts traffic.
     pub fn step(&mut self, elapsed: Duration, rate: u64, own: Load, others: Others) -> u64 {
         let (seconds, rate) = (elapsed.as_secs_f64(), rate as f64);
         let all = match others {
@@ -132,7 +141,7 @@ impl Governor {
         self.level as u64
     }
 
-    /// What this node holds the traffic to, in bit/s.
+    /// Returns the rate limit that this node enforces, in bit/s.
     pub fn limit(&self) -> u64 {
         self.limit as u64
     }
@@ -176,7 +185,7 @@ mod tests {
     const STEPS_A_SECOND: usize = 40;
     const RATE: u64 = 10_000_000_000;
 
-    /// So many equal sessions on one node.
+    /// A number of identical sessions on one node.
     #[derive(Clone, Copy)]
     struct Group {
         node: usize,
@@ -205,7 +214,8 @@ mod tests {
             }
         }
 
-        /// The average rate of each group, as a part of the aggregate's.
+        /// Simulates `seconds` of traffic, and returns each group's average rate as a fraction of the
+        /// aggregate's limit.
         fn run(&mut self, seconds: usize, groups: &[Group]) -> Vec<f64> {
             let steps = seconds * STEPS_A_SECOND;
             let mut parts = vec![0.0; groups.len()];

@@ -1,5 +1,6 @@
-//! Aggregate rates: keeps the sessions in the right aggregates, and runs the thread that adjusts their levels.
-//! `docs/design/shaping.md` explains the design.
+//! Aggregate rate limits: assigns sessions to their aggregates, and runs the thread that adjusts each
+//! aggregate's level (the rate that a session gets per unit of weight). `docs/design/shaping.md` explains the
+//! design.
 
 mod control;
 mod governor;
@@ -16,14 +17,14 @@ use crate::table::Common;
 use crate::table::aggregates::is_policed;
 use crate::table::directory::Directory;
 
-/// How soon a reload is noticed.
+/// How often to check whether the configuration has been reloaded.
 const LOOK: Duration = Duration::from_millis(100);
 /// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
 const BATCH: usize = 500;
 
-/// Regroups the sessions after each reload. To be spawned; ends with its task.
+/// Reassigns sessions to aggregates after each configuration reload. Never returns, so spawn it as a task.
 pub async fn regroup_after_reloads(common: Common) {
-    // The first round covers a reload that came before this task.
+    // The first iteration covers a reload that happened before this task started.
     let mut followed: Option<Arc<Config>> = None;
     loop {
         let config = common.config.load_full();
@@ -40,9 +41,9 @@ pub async fn regroup_after_reloads(common: Common) {
     }
 }
 
-/// `None` if the table's thread was too busy.
+/// Applies `config` to the sessions that it affects. Returns `None` if the table's thread was too busy.
 async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
-    // After this, the table's thread uses no earlier configuration.
+    // Barrier: after this request, the table's thread no longer uses an older configuration.
     common.table.ask(|_| ()).await?;
     let directory = common.directory.clone();
     let moved = tokio::task::spawn_blocking(move || misplaced(&directory, &config))
@@ -55,7 +56,7 @@ async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
     Some(())
 }
 
-/// The sessions whose aggregates, weight, rate mode or probing differ from what `config` gives them.
+/// Returns the sessions whose aggregates, weight, rate mode or probing differ from what `config` specifies.
 fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));

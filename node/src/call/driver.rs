@@ -11,11 +11,11 @@ use tokio::time::Instant;
 
 use super::{Call, Done, Failure, Output, Plan, Reason, Step};
 
-/// The largest datagram there is.
+/// The largest possible datagram.
 const DATAGRAM_MAX: usize = 65_535;
 
-/// Calls `lns` from an ordinary port and ends the call again, at the latest some seconds after the plan's timeout, or after SIGINT
-/// or SIGTERM. `tell` hears of each step. `None` if all went well.
+/// Places a call to `lns` from an ephemeral port, and hangs up again. Returns at most a few seconds after the
+/// timeout, SIGINT or SIGTERM. `tell` is called for each completed step. Returns `None` on success.
 pub async fn dial(lns: SocketAddr, plan: Plan, tell: impl FnMut(Done)) -> Option<Failure> {
     let called = call(lns, plan, tell).await;
     called.unwrap_or_else(|error| {
@@ -26,7 +26,7 @@ pub async fn dial(lns: SocketAddr, plan: Plan, tell: impl FnMut(Done)) -> Option
     })
 }
 
-/// An error is one of this host, before there was a call.
+/// Runs the call. An `Err` is a local error that occurred before the call started.
 async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Result<Option<Failure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -71,7 +71,8 @@ async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Re
     }
 }
 
-/// Connected, so that the kernel keeps strangers out and tells when nobody listens.
+/// Opens a connected UDP socket, so that the kernel drops datagrams from other senders and reports ICMP Port
+/// Unreachable.
 async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
     let own: SocketAddr = match lns {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),

@@ -25,14 +25,14 @@ impl Encryption {
         }
     }
 
-    /// The PPP frame for a packet of this protocol.
+    /// Encrypts a packet with the PPP protocol `number`, and returns the MPPE frame.
     pub(super) fn encrypt(&mut self, number: u16, packet: &[u8]) -> Vec<u8> {
         let mut packet = [&[0; HEADER], &number.to_be_bytes(), packet].concat();
         self.send.encrypt(&mut packet);
         frame::encode(protocol::MPPE, &packet)
     }
 
-    /// The frame inside an MPPE frame. `None` for any other frame, and if no key fits.
+    /// Decrypts an MPPE frame. Returns `None` if the frame is not MPPE, or if no key decrypts it.
     pub(super) fn decrypt(&mut self, now: Duration, frame: &[u8]) -> Option<Vec<u8>> {
         let frame = Frame::parse(frame)
             .ok()

@@ -15,7 +15,7 @@ use holdfast_protocol::{CallEnd, CloseReason};
 use super::{ECHOES, Step};
 use crate::logging::Escaped;
 
-/// What went wrong first.
+/// The first error of a test call, and the step in which it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub step: Step,
@@ -25,30 +25,30 @@ pub struct Failure {
 /// Why a step has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// There is no address for the LNS's name.
+    /// The LNS's host name does not resolve.
     Unknown(String),
-    /// Datagrams do not get there; the network's own words.
+    /// The LNS is unreachable. Contains the error message.
     Unreachable(String),
-    /// The time of the call was up.
+    /// The call timed out.
     Silence(Duration),
-    /// By whoever has started the call.
+    /// The user interrupted the call.
     Interrupted,
-    /// The tunnel is gone.
+    /// The tunnel was closed.
     Tunnel {
         end: CloseReason,
-        /// We have a secret for it.
+        /// Whether a tunnel secret was given.
         has_secret: bool,
     },
-    /// The session is gone.
+    /// The session was closed.
     Call(CallEnd),
-    /// PPP cannot go on.
+    /// PPP failed.
     Link(ClientFailure),
-    /// Not all echoes came back.
+    /// Some echo requests were not answered.
     Lost { target: Ipv4Addr, answered: u16 },
 }
 
 impl Step {
-    /// As a sentence names it.
+    /// Returns the name of the step for use in messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tunnel => "tunnel",
@@ -61,7 +61,7 @@ impl Step {
     }
 }
 
-/// One sentence.
+/// Formats the failure and the troubleshooting advice as one sentence.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} failed: {}", self.step.name(), self.reason)?;
@@ -73,7 +73,7 @@ impl fmt::Display for Failure {
 }
 
 impl Failure {
-    /// The LNS has ended PPP, which has no words for a reason.
+    /// Returns whether the LNS has terminated PPP. PPP carries no reason code, so the cause is still unknown.
     pub(super) fn is_unexplained(&self) -> bool {
         matches!(
             self.reason,
@@ -81,7 +81,7 @@ impl Failure {
         )
     }
 
-    /// What whoever reads it can do; empty if nothing.
+    /// Returns troubleshooting advice for the user, or an empty string if there is none.
     pub fn look_at(&self) -> &'static str {
         match (&self.reason, self.step) {
             (Reason::Interrupted, _) => "",
@@ -185,7 +185,7 @@ fn tunnel(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fm
     }
 }
 
-/// `general error, not enough resources (result 2, error 4) "full"`.
+/// Writes a Result Code AVP, such as `general error, not enough resources (result 2, error 4) "full"`.
 fn result(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Result {
     f.write_str(text)?;
     let error = code.error.filter(|error| *error != error_code::NONE);
@@ -200,7 +200,7 @@ fn result(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Res
     quoted(f, &code.text)
 }
 
-/// `, authentication failed (PPP cause 16)`.
+/// Writes a PPP disconnect cause, such as `, authentication failed (PPP cause 16)`.
 fn ppp_cause(f: &mut fmt::Formatter<'_>, cause: &DisconnectCause) -> fmt::Result {
     write!(f, ", {} (PPP cause {})", ppp_cause_text(cause.code), cause.code)?;
     quoted(f, &cause.text)
@@ -247,7 +247,7 @@ fn link_text(cause: Cause) -> &'static str {
         Cause::AuthTimeout(_) => "the LNS neither accepted nor rejected the login in time",
         Cause::AddressRefused(_) | Cause::NoNcp(_) => "the LNS did not assign an IPv4 address",
         Cause::NcpTimeout(_) | Cause::NoAgreement(..) => "IPCP negotiation with the LNS failed",
-        // Of a server's side alone.
+        // These causes occur only on the server side.
         Cause::Administrative
         | Cause::SessionTimeout
         | Cause::IdleTimeout
@@ -258,7 +258,8 @@ fn link_text(cause: Cause) -> &'static str {
     }
 }
 
-/// The meaning and the text of `E=691 R=0 C=... V=3 M=text` (RFC 2759 §6); `None` if it is something else.
+/// Parses an MS-CHAP failure, `E=691 R=0 C=... V=3 M=text` (RFC 2759 §6), into the meaning of its code and
+/// its text. Returns `None` for any other message.
 fn ms_chap_error(text: &[u8]) -> Option<(&'static str, &[u8])> {
     let meaning = match text.strip_prefix(b"E=")?.first_chunk()? {
         b"646" => "logins are not allowed at this time of day",
@@ -273,7 +274,7 @@ fn ms_chap_error(text: &[u8]) -> Option<(&'static str, &[u8])> {
     Some((meaning, message.map_or(&[], |at| &text[at + 3..])))
 }
 
-/// RFC 2661 §4.4.2.
+/// Describes a StopCCN result code (RFC 2661 §4.4.2).
 fn stop_result_text(result: u16) -> &'static str {
     match result {
         stop_result::GENERAL_REQUEST => "general request to clear the control connection",
@@ -287,7 +288,7 @@ fn stop_result_text(result: u16) -> &'static str {
     }
 }
 
-/// RFC 2661 §4.4.2.
+/// Describes a CDN result code (RFC 2661 §4.4.2).
 fn call_result_text(result: u16) -> &'static str {
     match result {
         call_result::LOSS_OF_CARRIER => "loss of carrier",
@@ -309,7 +310,7 @@ fn call_result_text(result: u16) -> &'static str {
     }
 }
 
-/// RFC 2661 §4.4.2.
+/// Describes a general error code (RFC 2661 §4.4.2).
 fn error_text(error: u16) -> &'static str {
     match error {
         error_code::NO_CONTROL_CONNECTION => "no such tunnel",
@@ -324,7 +325,7 @@ fn error_text(error: u16) -> &'static str {
     }
 }
 
-/// RFC 3145 §2.1.
+/// Describes a PPP disconnect cause code (RFC 3145 §2.1).
 fn ppp_cause_text(code: u16) -> &'static str {
     match code {
         disconnect::ADMINISTRATIVE => "administrative disconnect",

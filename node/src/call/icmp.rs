@@ -16,7 +16,7 @@ pub struct EchoReply {
     pub sequence: u16,
 }
 
-/// An IPv4 packet with an ICMP Echo-Request and `payload` octets of data.
+/// Builds an IPv4 packet with an ICMP Echo-Request and `payload` bytes of data.
 pub fn echo_request(
     source: Ipv4Addr,
     destination: Ipv4Addr,
@@ -43,7 +43,8 @@ pub fn echo_request(
     packet
 }
 
-/// The Echo-Reply in `packet`, if it is one and both checksums are right.
+/// Parses `packet` as an ICMP Echo-Reply. Returns `None` if it is another packet, or if the IP or ICMP
+/// checksum is wrong.
 pub fn parse_echo_reply(packet: &[u8]) -> Option<EchoReply> {
     let &[first, ..] = packet else { return None };
     let header = usize::from(first & 0x0f) * 4;
@@ -64,7 +65,7 @@ pub fn parse_echo_reply(packet: &[u8]) -> Option<EchoReply> {
     })
 }
 
-/// The Internet checksum (RFC 1071); 0 over data that contains its own right checksum.
+/// Computes the Internet checksum (RFC 1071). The result is 0 for data that includes a correct checksum.
 fn checksum(data: &[u8]) -> u16 {
     let mut sum: u32 = 0;
     for pair in data.chunks(2) {

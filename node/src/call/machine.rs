@@ -22,41 +22,41 @@ use super::ping::{Next, Pings};
 use super::{Achievement, Done, ECHOES, Failure, Plan, Reason, Step};
 use crate::dataplane::header::control_start;
 
-/// How long the far end may take over the end of PPP, and again over that of the tunnel.
+/// How long to wait for the LNS during PPP termination, and again during tunnel teardown.
 const FAREWELL: Duration = Duration::from_secs(3);
-/// What the line claims to carry, in bit/s.
+/// The connect speed reported to the LNS, in bit/s.
 const SPEED: u32 = 100_000_000;
 
-/// What a call asks of its owner; drained after every input.
+/// An output of the state machine. The driver drains the outputs after every input.
 #[derive(Debug)]
 pub enum Output {
-    /// A datagram for the LNS. One with PAP in it holds the password.
+    /// A datagram to send to the LNS. It is a secret because a PAP request contains the password.
     Send(Secret),
-    /// A step is done.
+    /// A step has completed.
     Done(Done),
-    /// The end: `None` if all went well.
+    /// The call has ended. `None` means success.
     Over(Option<Failure>),
 }
 
-/// How far the end has come.
+/// The progress of the teardown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
     /// PPP is being terminated.
     Link,
-    /// CDN and StopCCN are out.
+    /// CDN and StopCCN have been sent.
     Tunnel,
     Over,
 }
 
-/// See the module.
+/// The state machine of one test call.
 #[derive(Debug)]
 pub struct Call {
     plan: Plan,
     random: Random,
     connection: Connection,
-    /// Our id for the session.
+    /// The local session ID.
     session: SessionId,
-    /// The LNS's, once it has taken the call, and while it has it.
+    /// The LNS's session ID. Set from when the LNS accepts the call until it closes the call.
     peer: Option<SessionId>,
     /// The next Ns of a data message, if the LNS has asked for sequence numbers.
     data_ns: Option<u32>,
@@ -64,7 +64,7 @@ pub struct Call {
     /// Set if the LNS has negotiated MPPE.
     encryption: Option<Encryption>,
     pings: Option<Pings>,
-    /// What is under way, and since when.
+    /// The current step. `since` is its start time.
     step: Step,
     since: Duration,
     has_ipv6: bool,
@@ -75,7 +75,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Begins. `seed` comes from the system's generator.
+    /// Starts the call. `seed` must come from the system's random number generator.
     pub fn dial(now: Duration, plan: Plan, seed: impl Into<Seed>) -> Self {
         let mut random = Random::new(seed);
         let [a, b, c, d, ..] = random.block();
@@ -86,7 +86,7 @@ impl Call {
             host_name: plan.host_name.clone(),
             secret: plan.secret.clone(),
             challenge: Some(random.block()),
-            // One deadline is enough, and it is ours.
+            // Keep the connection's own timeouts from firing: the call's deadline is the only limit.
             max_retransmits: u32::MAX,
             setup_timeout: plan.timeout * 2,
             connect_timeout: plan.timeout * 2,
@@ -131,7 +131,7 @@ impl Call {
         self.outputs.pop_front()
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Duration {
         let timers = [
             self.connection.poll_timeout(),
@@ -141,7 +141,7 @@ impl Call {
         timers.into_iter().flatten().fold(self.deadline, Duration::min)
     }
 
-    /// Does what is due.
+    /// Handles the timers that have expired.
     pub fn handle_timeout(&mut self, now: Duration) {
         self.connection.handle_timeout(now);
         if let Some(client) = &mut self.client {
@@ -157,7 +157,7 @@ impl Call {
         self.settle(now);
     }
 
-    /// A datagram from the LNS's address.
+    /// Handles a datagram received from the LNS's address.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
         match self.connection.control() {
             Some(_) => self.handle_v3(now, datagram),
@@ -199,9 +199,9 @@ impl Call {
     fn handle_v2(&mut self, now: Duration, datagram: &[u8]) {
         let tunnel = self.connection.local();
         match header::decode(datagram) {
-            // An LNS that could not read our id answers to none.
+            // An LNS that could not parse our tunnel ID replies with tunnel ID 0.
             Ok(Packet::Control(packet)) if packet.header.tunnel.is_none_or(|id| id == tunnel) => {
-                // What is out of order is dropped, as it should be.
+                // The error can be ignored: out-of-order messages are meant to be dropped.
                 let _ = self.connection.handle_input(now, datagram);
             }
             Ok(Packet::Data(data)) if data.tunnel == Some(tunnel) && data.session == Some(self.session) => {
@@ -212,7 +212,8 @@ impl Call {
         }
     }
 
-    /// The network says that nothing gets there. Once the LNS has answered that may pass.
+    /// Handles a network error such as ICMP Unreachable. Once the tunnel is up, the error is ignored because
+    /// it may be transient.
     pub fn handle_unreachable(&mut self, now: Duration, text: String) {
         if self.step == Step::Tunnel {
             self.fail(now, Reason::Unreachable(text));
@@ -220,7 +221,7 @@ impl Call {
         }
     }
 
-    /// Whoever has started the call wants it to end.
+    /// Ends the call at the user's request.
     pub fn hang_up(&mut self, now: Duration) {
         self.fail(now, Reason::Interrupted);
         self.settle(now);
@@ -244,7 +245,7 @@ impl Call {
         }
     }
 
-    /// Lets everything that has happened take effect.
+    /// Processes all pending events of the tunnel, the PPP client and the pings.
     fn settle(&mut self, now: Duration) {
         loop {
             while let Some(event) = self.connection.poll_extended_event() {
@@ -265,7 +266,7 @@ impl Call {
                     _ => {}
                 }
             }
-            // Before any frame of the subscriber's, so that the LNS knows the session.
+            // Send control messages before any PPP frame, so that the session already exists on the LNS.
             self.transmit(now);
             if let Some(event) = self.client.as_mut().and_then(Client::poll_event) {
                 self.handle_client_event(now, event);
@@ -280,7 +281,8 @@ impl Call {
         }
     }
 
-    /// A LAC commits nothing: all that it has may leave.
+    /// Queues all pending control messages for sending. The client has no session table, so nothing waits for
+    /// a commit.
     fn transmit(&mut self, now: Duration) {
         self.connection.accept(now, self.connection.progress());
         while let Some(datagram) = self.connection.poll_transmit(now) {
@@ -289,7 +291,8 @@ impl Call {
         }
     }
 
-    /// The LNS has ended it, or heard that we did, or never knew of it.
+    /// Returns whether the LNS has closed the tunnel, has acknowledged our StopCCN, or never assigned a
+    /// tunnel ID.
     fn is_tunnel_over(&self) -> bool {
         let progress = self.connection.progress();
         matches!(self.connection.state(), State::Idle | State::Closed)
@@ -309,7 +312,7 @@ impl Call {
                         is_v3: self.connection.control().is_some(),
                     }),
                 );
-                // Refused where a StopCCN came along: that is the next event.
+                // This fails if a StopCCN has already arrived. The next event then reports the closed tunnel.
                 let _ = match self.plan.outgoing.clone() {
                     Some(number) => {
                         self.connection
@@ -399,7 +402,8 @@ impl Call {
         }
     }
 
-    /// The LNS has no session any more, so there is nobody to talk PPP to.
+    /// Handles the end of the session on the LNS. PPP stops without a Terminate-Request, because it has no
+    /// peer any more.
     fn lose_session(&mut self, now: Duration, reason: Reason) {
         (self.peer, self.client, self.pings) = (None, None, None);
         if self.ending != Some(Ending::Link) {
@@ -434,13 +438,13 @@ impl Call {
                 let own = Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a, b, c, d, e, f, g, h]);
                 self.report(now, Achievement::Ipv6(own));
             }
-            // An LNS may negotiate anew. Then these steps are done already.
+            // The LNS may renegotiate PPP. These steps have then already been reported.
             ClientEvent::LinkUp
             | ClientEvent::Authenticated(_)
             | ClientEvent::Ipv4 { .. }
             | ClientEvent::Ipv6(_) => {}
             ClientEvent::Failed(failure) => self.fail(now, Reason::Link(failure)),
-            // The LNS says why in its CDN, which is on its way.
+            // Wait for the LNS's CDN, which contains the reason.
             ClientEvent::Closed if self.failure.as_ref().is_some_and(Failure::is_unexplained) => {
                 self.client = None;
             }
@@ -476,7 +480,7 @@ impl Call {
         if targets.is_empty() {
             targets.extend(gateway);
         }
-        // An LNS need not name its address. Then there is nobody to ask.
+        // The LNS is not required to send its address. Without it there is nothing to ping.
         if targets.is_empty() {
             return self.end(now);
         }
@@ -496,7 +500,7 @@ impl Call {
                 if let Achievement::Ping { target, answered, .. } = result
                     && answered < ECHOES
                 {
-                    // The other targets are pinged all the same: which of them answer tells where it fails.
+                    // The remaining targets are still pinged, because their results help to locate the fault.
                     self.failure.get_or_insert(Failure {
                         step: Step::Ping,
                         reason: Reason::Lost { target, answered },
@@ -522,7 +526,8 @@ impl Call {
         self.outputs.push_back(Output::Done(Done { what, took }));
     }
 
-    /// What goes wrong while the call is being ended, or after something else, is no news.
+    /// Records the first failure and starts the teardown. Later failures, and failures during the teardown,
+    /// are ignored.
     fn fail(&mut self, now: Duration, reason: Reason) {
         if self.ending.is_none() {
             let step = self.step;
@@ -531,7 +536,7 @@ impl Call {
         }
     }
 
-    /// Ends everything in order: the subscriber hangs up, then the LAC.
+    /// Starts a clean teardown: first PPP, then the session and the tunnel.
     fn end(&mut self, now: Duration) {
         self.pings = None;
         match &mut self.client {
@@ -551,7 +556,7 @@ impl Call {
         self.ending = Some(Ending::Tunnel);
         self.deadline = now + FAREWELL;
         self.client = None;
-        // Either may be gone already.
+        // The session or the tunnel may already be closed.
         let cdn = Cdn::new(ResultCode::new(call_result::LOSS_OF_CARRIER));
         let _ = self.connection.close_call(now, self.session, cdn);
         self.connection

@@ -1,5 +1,5 @@
-//! A test client that places one call to an LNS, acting as a LAC with one CPE behind it. It sets up a tunnel, a session
-//! and PPP, sends pings, and hangs up cleanly (RFC 2661 §5, RFC 1661 §3.2).
+//! A test client that places one call to an LNS, acting as a LAC with one CPE behind it. It sets up a tunnel,
+//! a session and PPP, sends pings, and hangs up cleanly (RFC 2661 §5, RFC 1661 §3.2).
 //!
 //! ```text
 //!   driver.rs: socket, clock, signals --datagrams, now--> Call --> protocol::Connection    the tunnel
@@ -7,8 +7,9 @@
 //!        +-------------poll_output-------------------------+  `--> Pings                   the test traffic
 //! ```
 //!
-//! [`Call`] does no I/O. Its plan limits its duration, and its memory is bounded whatever the peer sends. It is not a
-//! load generator, and it routes none of the host's packets: only its own pings go through the session.
+//! [`Call`] does no I/O. A timeout limits its duration, and its memory is bounded whatever the peer sends. It
+//! is not a load generator, and it routes none of the host's packets: only its own pings go through the
+//! session.
 
 mod driver;
 mod encryption;
@@ -30,29 +31,30 @@ pub use failure::{Failure, Reason};
 pub use icmp::{EchoReply, echo_request, parse_echo_reply};
 pub use machine::{Call, Output};
 
-/// Addresses that one call may ping.
+/// The maximum number of addresses that one call pings.
 pub const MAX_TARGETS: usize = 16;
-/// Echoes sent to each.
+/// The number of echo requests sent to each target.
 pub const ECHOES: u16 = 3;
 
-/// Who calls, and what is tried.
+/// The parameters of a test call: identity, credentials and ping targets.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The LAC's Host Name; not empty.
     pub host_name: Vec<u8>,
-    /// The tunnel's secret. With one, both sides must prove to know it.
+    /// The tunnel secret. If it is set, both sides must authenticate with it.
     pub secret: Option<Secret>,
-    /// The subscriber.
+    /// The subscriber's user name and password.
     pub login: Login,
-    /// The subscriber's line.
+    /// The Calling Number AVP, which identifies the subscriber's line.
     pub calling_number: Option<Vec<u8>>,
     /// Request an outgoing call to this number, instead of an incoming call.
     pub outgoing: Option<Vec<u8>>,
     /// Set if L2TPv3 is offered.
     pub v3: Option<crate::lns::v3::Dialling>,
-    /// What to ping, at most [`MAX_TARGETS`]. Empty: the LNS's own address inside the session.
+    /// The addresses to ping, at most [`MAX_TARGETS`]. If empty, the call pings the LNS's own address inside
+    /// the session.
     pub targets: Vec<Ipv4Addr>,
-    /// When the attempt is given up. To end it properly takes some seconds more at worst.
+    /// The time limit of the call. A clean teardown can take a few more seconds.
     pub timeout: Duration,
 }
 
@@ -61,41 +63,41 @@ pub struct Plan {
 pub enum Step {
     Tunnel,
     Session,
-    /// LCP.
+    /// LCP negotiation.
     Link,
     Authentication,
     Address,
     Ping,
 }
 
-/// A step that is done, and how long it took.
+/// A completed step and its duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Done {
     pub what: Achievement,
     pub took: Duration,
 }
 
-/// What has been reached.
+/// The result of a completed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Achievement {
-    /// With an LNS of this Host Name: any octets.
+    /// The tunnel is established. `lns` is the peer's Host Name, which can contain arbitrary bytes.
     Tunnel { lns: Vec<u8>, is_v3: bool },
-    /// By the LNS's own ids, which its operator sees too.
+    /// The session is established. The IDs are those that the LNS assigned and shows to its operator.
     Session { tunnel: u32, session: u32 },
-    /// `None`: the LNS wanted no proof.
+    /// The login succeeded. `None` if the LNS did not require authentication.
     Authentication(Option<AuthMethod>),
-    /// The subscriber's address, and the LNS's if it told.
+    /// The subscriber's address, and the LNS's address if the LNS sent one.
     Address {
         own: Ipv4Addr,
         gateway: Option<Ipv4Addr>,
     },
-    /// IPv6 on the link too, with this address of ours.
+    /// IPv6 is up too, with this link-local address on our side.
     Ipv6(Ipv6Addr),
-    /// Not all of the [`ECHOES`] need have been answered.
+    /// Pinging one target has finished. `answered` can be less than [`ECHOES`].
     Ping {
         target: Ipv4Addr,
         answered: u16,
-        /// The mean; `None` if nothing came back.
+        /// The mean round-trip time, or `None` if no reply arrived.
         round_trip: Option<Duration>,
     },
 }

@@ -7,37 +7,38 @@ use std::time::Duration;
 use super::icmp::{echo_request, parse_echo_reply};
 use super::{Achievement, ECHOES};
 
-/// Octets of data in an echo, as ping(8) has them.
+/// The payload size of an echo request in bytes, as in ping(8).
 const PAYLOAD: usize = 56;
-/// An echo that is not answered for so long does not keep the next one back.
+/// How long to wait for a reply before the next echo request is sent.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// From the address to the first echo. The other nodes of a cluster hear of the session a moment later, and no subscriber is faster.
+/// The delay from address assignment to the first echo request. The other nodes of a cluster learn of the
+/// session slightly later, and no real subscriber sends sooner.
 const START: Duration = Duration::from_millis(200);
-/// How long the last echo may take.
+/// How long to wait for the reply to the last echo request.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What is to be done.
+/// The next action that the call must carry out for the pings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// An IPv4 packet for the LNS.
+    /// Send this IPv4 packet to the LNS.
     Send(Vec<u8>),
-    /// A target is done with.
+    /// Report the result for one target.
     Done(Achievement),
 }
 
-/// All targets of one call.
+/// Pings all targets of one call in sequence.
 #[derive(Debug)]
 pub(super) struct Pings {
     own: Ipv4Addr,
-    /// Tells our echoes from others.
+    /// The ICMP identifier of our echo requests.
     id: u16,
-    /// The first is being pinged.
+    /// The remaining targets. The first one is being pinged.
     targets: VecDeque<Ipv4Addr>,
-    /// Of the first echo to the present target.
+    /// The sequence number of the first echo request to the current target.
     first_sequence: u16,
-    /// When each echo to the present target left, and how long its answer took.
+    /// The send time and round-trip time of each echo request to the current target.
     echoes: Vec<(Duration, Option<Duration>)>,
-    /// When the next echo is due, or the target given up.
+    /// When the next echo request is due, or when the current target times out.
     due: Duration,
 }
 
@@ -66,7 +67,7 @@ impl Pings {
         (!self.is_finished()).then_some(self.due)
     }
 
-    /// An IPv4 packet of the LNS.
+    /// Handles an IPv4 packet received through the session.
     pub(super) fn handle_packet(&mut self, now: Duration, packet: &[u8]) {
         let ours = |reply: &super::EchoReply| {
             reply.id == self.id
@@ -85,7 +86,7 @@ impl Pings {
         }
     }
 
-    /// Drained after every input.
+    /// Returns the next action. Call it after every input until it returns `None`.
     pub(super) fn poll(&mut self, now: Duration) -> Option<Next> {
         let target = *self.targets.front().filter(|_| self.due <= now)?;
         let sent = self.echoes.len() as u16;
@@ -123,7 +124,7 @@ pub(super) mod tests {
     const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
     const SILENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
-    /// Plays it to its end against a host that answers in 5 ms, and one that does not answer.
+    /// Runs the pings to completion. `GATEWAY` replies after 5 ms, and other targets do not reply.
     fn play(targets: &[Ipv4Addr]) -> (Vec<Achievement>, Duration) {
         let mut now = Duration::ZERO;
         let mut pings = Pings::new(now, OWN, 7, targets.iter().copied());
@@ -142,7 +143,8 @@ pub(super) mod tests {
         (done, now)
     }
 
-    /// The same packet as the host sends it back: 8 became 0, so the checksum grows by 8 in its high octet.
+    /// Turns an echo request into its reply. The ICMP type changes from 8 to 0, so the checksum's high byte
+    /// increases by 8.
     pub(in crate::call) fn answer(mut packet: Vec<u8>) -> Vec<u8> {
         let (source, target) = (packet[12..16].to_vec(), packet[16..20].to_vec());
         packet[12..16].copy_from_slice(&target);

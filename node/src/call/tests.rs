@@ -59,7 +59,7 @@ struct Lns {
     tunnel: Option<Connection>,
     link: Option<Link>,
     caller: Option<SessionId>,
-    /// What ended, in order.
+    /// The layers that were closed, in order.
     ends: Vec<&'static str>,
     out: Vec<Vec<u8>>,
 }
@@ -80,7 +80,7 @@ impl Lns {
         match header::decode(datagram).expect("the call sends L2TP") {
             Packet::Control(packet) => match &mut self.tunnel {
                 Some(tunnel) => tunnel.handle_input(now, datagram).expect("in order"),
-                // The refusal is acknowledged.
+                // The client acknowledges the StopCCN that refused its tunnel.
                 None if packet.is_zlb() => {}
                 None => self.take_tunnel(now, packet.body),
             },
@@ -209,14 +209,14 @@ impl Lns {
     }
 }
 
-/// A call and its LNS, on a line that loses nothing.
+/// A test call and its LNS, connected without packet loss.
 struct World {
     now: Duration,
     call: Call,
     lns: Lns,
     done: Vec<Achievement>,
     over: Option<Option<Failure>>,
-    /// By the call, of the LNS.
+    /// The datagrams that the call has received from the LNS.
     heard: Vec<Vec<u8>>,
 }
 
@@ -233,7 +233,7 @@ impl World {
         }
     }
 
-    /// Until nobody has anything to say now.
+    /// Delivers datagrams in both directions until neither side has output. Does not advance the time.
     fn exchange(&mut self) {
         loop {
             if let Some(output) = self.call.poll_output() {
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// To its end; how it failed, in words.
+    /// Runs the call to its end, and returns the failure message, if any.
     fn play(&mut self) -> Option<String> {
         loop {
             self.exchange();
@@ -432,7 +432,7 @@ fn an_lns_that_ends_ppp_is_heard_out() {
     }
 }
 
-/// A fresh call, after the first so many datagrams that the LNS has sent in a good one.
+/// Starts a new call and feeds it `heard`, the first datagrams that the LNS sent in a successful call.
 fn after(heard: &[Vec<u8>]) -> World {
     let mut world = World::new(plan(), friendly());
     for datagram in heard {
@@ -441,7 +441,7 @@ fn after(heard: &[Vec<u8>]) -> World {
     world
 }
 
-/// What the LNS sends in a good call.
+/// Returns the datagrams that the LNS sends in a successful call.
 fn good_call() -> Vec<Vec<u8>> {
     let mut world = World::new(plan(), friendly());
     assert_eq!(world.play(), None);
@@ -502,7 +502,8 @@ fn an_unreachable_address_matters_until_the_lns_has_answered() {
 }
 
 proptest! {
-    /// At every stage, and whatever comes then: damaged copies of what an LNS sends, with any time between them.
+    /// Replays a successful call up to a random point, then delivers corrupted copies of the LNS's datagrams
+    /// at random intervals.
     #[test]
     fn whatever_the_lns_sends_never_panics(
         good in 0..100_usize,

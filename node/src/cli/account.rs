@@ -12,7 +12,7 @@ use crate::web::credentials;
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_ACCOUNT_PASSWORD";
 const PASSWORD_CHARACTERS_MIN: usize = 12;
-/// As `[[account]] name` allows.
+/// The length limit of `[[account]] name`.
 const NAME_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Subcommand)]

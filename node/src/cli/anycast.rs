@@ -33,9 +33,9 @@ pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(
         .map_err(|error| CliError::Failure(format!("cannot write {}: {error}", to.display())))
 }
 
-/// Watches over the node that runs with `file`, until a signal.
+/// Runs the watch process for the node that is configured in `file`, until a signal arrives.
 ///
-/// The file is all that is read: what it names, such as keys, may not be there in BIRD's container.
+/// Only `file` itself is read. The files that it refers to, such as keys, may not exist in BIRD's container.
 pub fn watch(file: &Path) -> Result<(), CliError> {
     let config = Config::load_alone(file)?;
     if config.anycast.is_none() {

@@ -21,12 +21,13 @@ use crate::config::duration;
 use crate::logging::Escaped;
 use crate::names;
 
-/// What a call may take at most.
+/// The largest value of `--timeout`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
-/// The longest Host Name, and calling number, in octets: RFC 2661 leaves it open, and every LNS takes that.
+/// The maximum length of the Host Name and the calling number, in bytes. RFC 2661 sets no limit, and every
+/// LNS accepts this length.
 const NAME_MAX: usize = 64;
 
-/// Whom to call, and as whom.
+/// The arguments of `holdfast call`.
 #[derive(Debug, Args)]
 pub struct CallArgs {
     /// Address or DNS name of the LNS; the default port is 1701
@@ -63,7 +64,7 @@ pub struct CallArgs {
     json: bool,
 }
 
-/// An address or a name, and a port.
+/// The IP address or DNS name of the LNS, and its port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Lns {
     host: String,
@@ -113,7 +114,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Calls, and fails if anything does not work.
+/// Places the test call and prints its steps. Fails if any step fails.
 pub fn run(args: CallArgs) -> Result<(), CliError> {
     let (lns, json) = (args.lns.clone(), args.json);
     let plan = plan(args)?;
@@ -135,7 +136,7 @@ pub fn run(args: CallArgs) -> Result<(), CliError> {
         })
         .await
     });
-    // A name that nobody resolves must not keep us.
+    // Do not wait for a DNS lookup that is still blocked.
     runtime.shutdown_background();
     if json {
         output::print_json(&json!({
@@ -184,7 +185,7 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
     })
 }
 
-/// The first IPv4 address of a name, since most LNSs listen there, else the first at all.
+/// Resolves the LNS's name. Prefers the first IPv4 address, because most LNSs listen on IPv4.
 async fn look_up(lns: &Lns, timeout: Duration) -> Result<SocketAddr, Failure> {
     let found = tokio::time::timeout(timeout, tokio::net::lookup_host((lns.host.as_str(), lns.port))).await;
     let found = found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
@@ -212,7 +213,7 @@ fn method_name(method: AuthMethod) -> &'static str {
     }
 }
 
-/// For people: what, how, and how long it took.
+/// Formats a step as a line of text with its name, result and duration.
 fn as_line(done: &Done) -> String {
     let (name, text) = match &done.what {
         Achievement::Tunnel { lns, is_v3 } => {

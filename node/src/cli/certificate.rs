@@ -15,7 +15,7 @@ use super::{CliError, output};
 use crate::peers::credentials;
 use crate::peers::issue::{Authority, Validity};
 
-/// For whom, and where the CA is.
+/// The arguments of `holdfast cluster certificate`.
 #[derive(Debug, Args)]
 pub struct CertificateArgs {
     /// Directory that contains ca.pem and ca.key from `holdfast cluster init`; the new files are written
@@ -32,7 +32,8 @@ pub struct CertificateArgs {
     days: Option<u16>,
 }
 
-/// Writes a certificate and a key for each node; if one of the files exists and may not be replaced, nothing.
+/// Writes a certificate and a key for each node. Writes nothing if one of the files exists and `--replace` is
+/// not given.
 pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
     let existing = args
         .nodes
@@ -93,7 +94,7 @@ fn open(dir: &Path) -> Result<Authority, CliError> {
     })
 }
 
-/// Beside it first, so that there is never half a file.
+/// Writes a temporary file and renames it, so that `path` is never partly written.
 fn put(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
     let beside = path.with_extension("new");
     let written = || -> std::io::Result<()> {

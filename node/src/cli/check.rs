@@ -15,7 +15,8 @@ use crate::config::{
 use crate::io::radius::tls;
 use crate::peers::credentials;
 
-/// Checks `file` with the environment, and unless the node is to run `elsewhere` this host.
+/// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
+/// `elsewhere` is set.
 pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     let result = match elsewhere {
         true => Config::load_to_check(file, None, |_| Vec::new()),
@@ -52,12 +53,13 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     new_keys.iter().try_for_each(output::print)
 }
 
-/// Says what is allowed and hardly meant.
+/// Prints warnings about settings that are valid but probably unintended.
 pub fn warn(file: &Path, config: &Config) {
     warn_of_readers(file);
     let mut warnings = config.warnings();
     warnings.extend(stray_variables(environment()));
-    // The files are read anew for each connection, so they may be mended while we run.
+    // Only a warning: the TLS files are read again for each connection, so they can be fixed while the daemon
+    // runs.
     warnings.extend(unreadable(config).map(|(_, text)| text));
     if let Some(cluster) = &config.cluster {
         warn_of_readers(&cluster.key);
@@ -70,7 +72,8 @@ fn complain(warning: &String) {
     output::complain(format_args!("holdfast: {warning}"));
 }
 
-/// What this host lacks of what the configuration names: the key, and what is wrong.
+/// Returns the key and an error message for each configured file, group or directory that is unusable on this
+/// host.
 fn missing_here(config: &Config) -> Vec<(String, String)> {
     let group = config
         .api
@@ -87,7 +90,7 @@ fn missing_here(config: &Config) -> Vec<(String, String)> {
     missing
 }
 
-/// What keeps us from speaking to a RADIUS server over TLS.
+/// Returns the key and an error message for each RADIUS server whose TLS files cannot be loaded.
 fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
     config.radius.iter().enumerate().filter_map(|(index, server)| {
         let Transport::Tls(files) = &server.transport else {
@@ -103,10 +106,11 @@ fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// Says so if others than the owner can read the secrets in `file`, or if the service cannot.
+/// Warns if users other than the owner can read the secrets in `file`, or if the service user cannot read
+/// them.
 fn warn_of_readers(file: &Path) {
     let Ok(found) = fs::metadata(file) else { return };
-    // As container platforms hand files out: they are another's, and our group may read them.
+    // Container platforms mount secrets with a different owner and make them readable for our group.
     let is_lent = found.uid() != geteuid().as_raw() && found.gid() == getegid().as_raw();
     let others = if is_lent { 0o007 } else { 0o077 };
     if found.permissions().mode() & others != 0 {

@@ -26,7 +26,7 @@ use crate::peers::credentials;
 use crate::peers::issue::{Authority, Validity};
 use crate::peers::revoked::Fingerprint;
 
-/// What can be done about a cluster.
+/// The subcommands of `holdfast cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Create the CA, node certificates and configuration sections for a new cluster
@@ -113,7 +113,7 @@ pub enum ClusterCommand {
     Recover(RecoverArgs),
 }
 
-/// Which running node is asked.
+/// The arguments of every command that is sent to a running node: which node, and the output format.
 #[derive(Debug, Args)]
 pub struct Asked {
     #[command(flatten)]
@@ -123,7 +123,7 @@ pub struct Asked {
     json: bool,
 }
 
-/// What an order is about.
+/// The arguments of a command that applies to one member.
 #[derive(Debug, Args)]
 pub struct OfNode {
     /// Node ID
@@ -133,7 +133,7 @@ pub struct OfNode {
     asked: Asked,
 }
 
-/// Which certificate.
+/// The arguments of `holdfast cluster revoke`.
 #[derive(Debug, Args)]
 pub struct RevokeArgs {
     /// Certificate file (PEM) or SHA-256 fingerprint
@@ -156,7 +156,7 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
     cluster_orders::request(&asked.node, request, asked.json)
 }
 
-/// Does it.
+/// Runs a subcommand of `holdfast cluster`.
 pub fn run(command: ClusterCommand) -> Result<(), CliError> {
     let (order, asked) = match command {
         ClusterCommand::Init(args) => return init(&args),
@@ -178,7 +178,7 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
     cluster_orders::order(&asked.node, order, asked.json)
 }
 
-/// What the cluster is to be.
+/// The arguments of `holdfast cluster init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
     /// Output directory; existing files are never overwritten
@@ -210,7 +210,8 @@ struct Planned {
     mode: u32,
 }
 
-/// Writes everything or, if one of the files exists, nothing.
+/// Writes the certificates and configuration sections of a new cluster. Writes nothing if one of the files
+/// exists.
 fn init(args: &InitArgs) -> Result<(), CliError> {
     check(args)?;
     let id = args.id.clone().unwrap_or_else(random_id);
@@ -256,7 +257,7 @@ fn check(args: &InitArgs) -> Result<(), CliError> {
     }
 }
 
-/// 64 bits: enough that two clusters of one operator never have the same.
+/// Returns a random cluster ID. With 64 bits, two clusters of one operator never get the same ID.
 fn random_id() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }
@@ -280,7 +281,7 @@ fn plan(args: &InitArgs, id: &str, validity: Validity) -> Result<Vec<Planned>, r
     Ok(files)
 }
 
-/// What one member's configuration needs.
+/// Returns the `[cluster]` and `[[member]]` sections for one member's configuration file.
 fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
     let node = own.id;
     let path = |name: String| quoted(&args.install.join(name).display().to_string());
@@ -306,7 +307,8 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
     text
 }
 
-/// Where a member listens for the others. What its name leads to may change.
+/// Returns the address on which a member listens for its peers. For a DNS name this is the wildcard address,
+/// because the name's address may change.
 fn listen(address: &MemberAddress) -> SocketAddr {
     match address {
         MemberAddress::At(address) => *address,

@@ -10,7 +10,7 @@ use crate::api::{ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_cluster::NodeId;
 use time::OffsetDateTime;
 
-/// Prints how the cluster is. CSV has only the members.
+/// Prints the cluster status. The CSV format contains only the members.
 pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let show = ClusterOrder::Show;
     if !format.csv {
@@ -22,12 +22,12 @@ pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     List::new(format, "member", columns(), row).all(&status.nodes)
 }
 
-/// Orders, and prints how the cluster is then.
+/// Sends a cluster command, and prints the resulting cluster status.
 pub fn order(node: &NodeArgs, order: ClusterOrder, json: bool) -> Result<(), CliError> {
     request(node, Request::Cluster { order }, json)
 }
 
-/// The same for what is answered alike.
+/// Sends any request whose reply is the cluster status, and prints that status.
 pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
     let Reply::Cluster(status) = ask(node, request)? else {
         return Err(unexpected());
@@ -145,7 +145,7 @@ fn row(node: &NodeStatus) -> [String; 12] {
     ]
 }
 
-/// Log entries; `-` of a node that was never heard.
+/// Formats a number of log entries, or `-` for a node that has never reported one.
 fn entries(number: Option<u64>) -> String {
     number.map_or_else(human::dash, |number| number.to_string())
 }

@@ -11,7 +11,7 @@ pub fn connect(args: &NodeArgs) -> Result<Client, CliError> {
     Ok(Client::connect(&socket(args)?)?)
 }
 
-/// The user's home folder, for `--dev`.
+/// Returns the user's home directory, for `--dev`.
 pub fn home() -> Result<PathBuf, CliError> {
     std::env::var_os("HOME")
         .map(PathBuf::from)
@@ -39,7 +39,7 @@ fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
         return Ok(standard.to_owned());
     }
     match home() {
-        // Who tries it out has one node, and need not say which.
+        // A user who is trying out Holdfast has only the `--dev` node, and should not have to select it.
         Ok(home) => {
             let dev = dev::socket(&dev::data_dir(&home));
             Ok(if args.dev || dev.exists() {

@@ -25,7 +25,7 @@ pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
     }
 }
 
-/// Ends the sessions of the LAC that `name` means.
+/// Disconnects the sessions of the LAC that matches `name`, at the given rate.
 pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), CliError> {
     let (mut client, runtime) = (connect::connect(node)?, runtime()?);
     let selection = runtime
@@ -89,7 +89,7 @@ fn report(outcome: &Progress, say: &impl Fn(String) -> Result<(), CliError>) -> 
     Ok(())
 }
 
-/// What it means that lines dial in here again.
+/// Returns the warning that disconnected subscribers have reconnected to this LNS.
 fn back(returned: u64) -> String {
     let lines = human::count(returned, "subscriber");
     format!(

@@ -38,7 +38,7 @@ pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
     ))
 }
 
-/// Prints nothing if the upgrade is finalized.
+/// Prints the state of a pending finalization, or nothing if the upgrade is finalized.
 pub fn print_pending(pending: Option<&PendingFinalization>, output: &mut Output) -> Result<(), CliError> {
     let Some(pending) = pending else { return Ok(()) };
     let mut label = "upgrade";

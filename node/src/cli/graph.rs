@@ -1,4 +1,4 @@
-//! Draws the series of a line or a LAC in the terminal.
+//! Draws the loss, latency and throughput of a subscriber line or a LAC as a graph in the terminal.
 
 use clap::Args;
 
@@ -6,9 +6,9 @@ use super::story::Clock;
 use super::{CliError, NodeArgs, human, query};
 use crate::api::{Measurement, Reply, Request, SeriesReport, Subject};
 
-/// With the label and the scale, a row fits into 80 columns.
+/// The width of the graph. With the label and the scale, a row fits into 80 columns.
 const COLUMNS: u64 = 46;
-/// The first one is for zero.
+/// The characters for the bar heights, starting with zero.
 const BLOCKS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const ASCII: [char; 9] = ['.', '_', ',', '-', ':', '=', '+', '*', '#'];
 
@@ -20,7 +20,7 @@ pub struct Period {
     seconds: u64,
 }
 
-/// Asks for a series.
+/// Requests a time series from the node.
 pub fn fetch(node: &NodeArgs, of: Subject, period: Period) -> Result<SeriesReport, CliError> {
     let seconds = period.seconds;
     match query::ask(node, Request::Series { of, seconds })? {
@@ -92,7 +92,8 @@ fn draw(report: &SeriesReport, clock: Clock, levels: &[char; 9]) -> Vec<String> 
     rows
 }
 
-/// A label, the value of the bins in a column, and that value in words.
+/// One row of the graph: its label, a function that computes a column's value from its bins, and a function
+/// that formats the value.
 type Row = (
     &'static str,
     fn(&[&Measurement]) -> Option<f64>,

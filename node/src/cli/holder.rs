@@ -100,7 +100,8 @@ fn name(tenure: &Tenure) -> String {
     }
 }
 
-/// A time without a date is the last such time, and one without an offset is in the `zone`.
+/// Parses a time. A time without a date means its most recent occurrence. A time without an offset is local
+/// time in `zone`.
 fn parse(
     text: &str,
     now: OffsetDateTime,
@@ -149,7 +150,7 @@ fn parse(
     if let Some(offset) = offset {
         return Ok(wall.assume_offset(offset));
     }
-    // Around a change of the clocks, a local time can mean two moments or none.
+    // Around a daylight saving change, a local time can be ambiguous or nonexistent.
     let offsets = [-Duration::DAY, Duration::DAY].map(|shift| zone(wall.assume_utc().saturating_add(shift)));
     let mut moments = Vec::from_iter(
         offsets

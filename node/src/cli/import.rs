@@ -12,7 +12,7 @@ use crate::import::notes::Kind;
 use crate::import::source::Found;
 use crate::import::{Format, Imported, import};
 
-/// Whose configuration it is.
+/// The LNS whose configuration is converted.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
     /// Convert an l2tpns startup-config file
@@ -25,7 +25,7 @@ pub enum ImportCommand {
     AccelPpp(ImportArgs),
 }
 
-/// What to read, and where the result goes.
+/// The input and output files of `holdfast import`.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
     /// Configuration file to convert
@@ -35,7 +35,7 @@ pub struct ImportArgs {
     output: Option<PathBuf>,
 }
 
-/// Writes the new configuration, and says on standard error what it lacks.
+/// Writes the converted configuration, and lists on standard error what could not be converted.
 pub fn run(command: ImportCommand) -> Result<(), CliError> {
     let (format, args) = match command {
         ImportCommand::L2tpns(args) => (Format::L2tpns, args),
@@ -107,11 +107,14 @@ fn report(imported: &Imported, format: Format) {
     }
 }
 
-/// Finds the files that the first one names. All may have been copied into one folder, with or without the folders they lay in, so they are
-/// looked for beside it before they are where they are said to be. What was read for one name never stands for another.
+/// Finds the files that the main configuration file refers to.
+///
+/// The user may have copied all files into one directory, with or without their original subdirectories. The
+/// directory of the main file is therefore searched before the path as written. A file that was read for one
+/// path is never used for another.
 struct Search {
     folder: PathBuf,
-    /// Files with the names that they were read for; the first one has none.
+    /// The files read so far, each with the path that referred to it. That path is empty for the main file.
     taken: BTreeMap<PathBuf, PathBuf>,
 }
 
@@ -152,7 +155,8 @@ impl Search {
         })
     }
 
-    /// Beside the first file as much of the path as is there, and then the path itself.
+    /// Returns the paths to try: ever shorter suffixes of `named` in the main file's directory, then `named`
+    /// itself if it is absolute.
     fn places(&self, named: &Path) -> Vec<PathBuf> {
         let parts: Vec<Component<'_>> = named
             .components()
@@ -165,7 +169,7 @@ impl Search {
     }
 }
 
-/// The same for each way to write it.
+/// Returns the canonical path, so that different spellings of a path compare equal.
 fn real(file: &Path) -> PathBuf {
     file.canonicalize().unwrap_or_else(|_| file.to_owned())
 }
@@ -189,7 +193,8 @@ fn read(file: &Path) -> Result<Vec<u8>, String> {
 mod tests {
     use super::*;
 
-    /// What is found for each name in a folder with these files, each of which holds its own name.
+    /// Creates `files` in a temporary directory, each containing its own name, and returns the file found for
+    /// each path in `named`.
     fn found(files: &[&str], named: &[&str]) -> Vec<Option<String>> {
         let folder = tempfile::tempdir().expect("a folder");
         for file in files.iter().chain(&["accel-ppp.conf"]) {

@@ -1,5 +1,5 @@
-//! `holdfast shutdown --in-turn`: waits until the cluster can spare this node. The packaged systemd unit stops the node
-//! this way, whatever triggers the stop.
+//! `holdfast shutdown --in-turn`: waits for the cluster's restart lock, that is, until the cluster can run
+//! without this node. The packaged systemd unit uses this command for every stop.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -13,12 +13,13 @@ use crate::config::duration;
 use crate::io::service_manager;
 
 const LOOK: Duration = Duration::from_secs(1);
-/// The service manager gives up after so long a silence.
+/// Each notification extends the service manager's stop timeout by this much.
 const SIGN: Duration = Duration::from_secs(60);
-/// A host that goes down is not held up longer: the others may go down as well, and not come back before.
+/// The longest time for which a host shutdown is delayed. The other hosts may be shutting down too, and may
+/// not return sooner.
 const HOST_PATIENCE: Duration = Duration::from_secs(15 * 60);
 
-/// How long the turn is waited for.
+/// The argument that limits the wait for the restart lock.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Patience {
     /// Stop waiting for the other members after this time, such as 2m [default: no timeout]
@@ -26,11 +27,11 @@ pub struct Patience {
     patience: Option<Duration>,
 }
 
-/// Returns when the node may stop. It serves on meanwhile.
+/// Blocks until the node may stop. The node keeps serving in the meantime.
 pub fn wait(node: &NodeArgs, Patience { patience }: Patience) -> Result<(), CliError> {
     let begun = Instant::now();
     let mut said = String::new();
-    // The first answer may take seconds, where a leader is being elected or does not answer.
+    // The first reply can take seconds if a leader is being elected or does not respond.
     service_manager::stop_waits("checking whether the cluster can run without this node", SIGN);
     while let Some(reason) = must_wait(node)? {
         let text = format!(
@@ -57,12 +58,12 @@ pub fn wait(node: &NodeArgs, Patience { patience }: Patience) -> Result<(), CliE
     Ok(())
 }
 
-/// What the node has to wait for, if anything.
+/// Requests the restart lock. Returns the reason why the node must wait, or `None` if it may stop.
 fn must_wait(node: &NodeArgs) -> Result<Option<String>, CliError> {
     let order = ClusterOrder::TakeTurn { node: NodeId::NONE };
     match query::ask(node, Request::Cluster { order }) {
         Err(CliError::Client(ClientError::Refused(error))) => {
-            // Any other refusal is of a node alone, or of one that serves nobody yet.
+            // Any other error comes from a standalone node, or from a node that serves no subscribers yet.
             Ok((error.code == ErrorCode::NotYet).then_some(error.message))
         }
         Ok(Reply::Cluster(status))

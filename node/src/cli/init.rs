@@ -10,9 +10,9 @@ use rand::RngExt;
 use super::{CliError, output, owner};
 use crate::config::starter;
 
-/// Without the letters and digits that look alike, for a secret is sometimes typed.
+/// Omits letters and digits that look alike, because secrets are sometimes typed by hand.
 const ALPHABET: &[u8] = b"abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ23456789";
-/// 24 letters of 56 are 139 bits.
+/// 24 characters from an alphabet of 56 give 139 bits of entropy.
 const SECRET_LETTERS: usize = 24;
 
 /// Writes `file`, which must not exist.
@@ -28,7 +28,8 @@ pub fn init(file: &Path) -> Result<(), CliError> {
     ))
 }
 
-/// Writes a configuration, which only its owner may read, and makes its folder. The file must not exist.
+/// Writes a configuration file that only its owner can read, and creates its directory. The file must not
+/// exist.
 pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
     let shown = file.display();
     if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
@@ -55,7 +56,7 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
     written.map_err(|error| CliError::Failure(format!("cannot write {shown}: {error}")))
 }
 
-/// Nothing is overwritten.
+/// Returns the error for an existing file, which is never overwritten.
 pub fn exists(file: &Path) -> CliError {
     CliError::Failure(format!(
         "{} already exists and was not changed; choose another file name, or remove the file first",
@@ -63,7 +64,7 @@ pub fn exists(file: &Path) -> CliError {
     ))
 }
 
-/// A secret that needs escaping nowhere.
+/// Returns a random alphanumeric secret, which never needs escaping.
 pub fn random_secret() -> String {
     let mut random = rand::rng();
     (0..SECRET_LETTERS)

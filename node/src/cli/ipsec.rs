@@ -18,7 +18,8 @@ const ESP_CBC: &str = "aes256-aes128-sha256-sha1";
 /// A rekey starts with the first group. That is Libreswan's default, because Libreswan 4 ends the IKE SA instead of asking for
 /// another group.
 const PFS_GROUPS: &str = "modp2048-ecp256-ecp384-ecp521-x25519-modp3072-modp4096";
-/// In packets. With strongSwan's default of 32, a priority queue on the path causes replay drops (RFC 4301 §4.1).
+/// The anti-replay window, in packets. With strongSwan's default of 32, a priority queue on the path causes
+/// replay drops (RFC 4301 §4.1).
 const REPLAY_WINDOW: u32 = 1024;
 
 #[derive(Debug, Subcommand)]
@@ -66,7 +67,7 @@ pub fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliEr
     output::print(text)
 }
 
-/// The line in `holdfast status`.
+/// Returns the IPsec line of `holdfast status`.
 pub fn summary(status: &IpsecStatus) -> String {
     let mut parts = vec![
         format!(

@@ -7,7 +7,7 @@ use clap::Args;
 use super::{CliError, output};
 use crate::keeper::process;
 
-/// What to do.
+/// The arguments of `holdfast keeper`.
 #[derive(Debug, Args)]
 pub struct KeeperArgs {
     /// Tell the running keeper to stop forwarding for a stopped node
@@ -21,7 +21,7 @@ pub struct KeeperArgs {
     spawned: bool,
 }
 
-/// Until a signal, or until the keeper has answered.
+/// Runs the keeper until a signal arrives. With `--end`, asks the running keeper to stop forwarding instead.
 pub fn run(args: &KeeperArgs) -> Result<(), CliError> {
     if !args.end {
         return process::run(args.spawned).map_err(failure);

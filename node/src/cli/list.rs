@@ -23,7 +23,7 @@ pub struct Format {
 /// A list being printed. Nothing is printed before the first row or the end, so a failed request leaves no partial header.
 pub struct List<T, const N: usize> {
     format: Format,
-    /// What a row is, for the count below a table.
+    /// The noun for one row, used in the count below a table.
     noun: Option<&'static str>,
     table: TextTable<N>,
     cells: fn(&T) -> [String; N],
@@ -32,7 +32,7 @@ pub struct List<T, const N: usize> {
 }
 
 impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
-    /// `cells` makes a row of `table`.
+    /// Starts a list. `cells` converts an item to a row of `table`.
     pub fn new(
         format: Format,
         noun: &'static str,
@@ -49,12 +49,12 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
         }
     }
 
-    /// For a selection, whose count would be taken for the total.
+    /// Omits the count below the table. For a partial list, it could be misread as the total.
     pub fn without_count(self) -> Self {
         Self { noun: None, ..self }
     }
 
-    /// Adds a row. JSON has one on each line.
+    /// Adds a row. JSON output has one row per line.
     pub fn row(&mut self, row: &T) -> Result<(), CliError> {
         self.count += 1;
         if self.format.json {
@@ -71,7 +71,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
         }
     }
 
-    /// Prints a list that is known in full.
+    /// Prints all `rows` and ends the list.
     pub fn all(mut self, rows: &[T]) -> Result<(), CliError> {
         rows.iter().try_for_each(|row| self.row(row))?;
         self.finish()

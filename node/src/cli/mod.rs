@@ -53,7 +53,7 @@ use crate::names;
 use crate::peers::credentials;
 use crate::service::{self, csv, human, story};
 
-/// What an error is worth, see [`CliError::exit_code`].
+/// The exit codes for errors. See [`CliError::exit_code`].
 const FAILURE: u8 = 1;
 const MISTAKE: u8 = 2;
 
@@ -321,7 +321,7 @@ enum Command {
     },
 }
 
-/// What to run.
+/// The arguments of `holdfast run`.
 #[derive(Debug, Args)]
 struct RunArgs {
     /// Configuration file; create one with `holdfast init`
@@ -373,8 +373,8 @@ enum AnycastCommand {
     },
 }
 
-/// Which node to talk to: by default the one that `HOLDFAST_API__SOCKET` names, or at the standard path, or the
-/// `--dev` one.
+/// Selects the node to connect to. The default is the socket in `HOLDFAST_API__SOCKET`, the standard socket,
+/// or the socket of the `--dev` node.
 #[derive(Debug, Args)]
 struct NodeArgs {
     /// Connect to this control socket [default: /run/holdfast/holdfast.sock, else the socket of `run --dev`]
@@ -394,22 +394,22 @@ struct NodeArgs {
 /// Why a subcommand ended early.
 #[derive(Debug, thiserror::Error)]
 enum CliError {
-    /// Whoever read our output has seen enough.
+    /// The reader closed our standard output, as `head` does.
     #[error("the output was closed")]
     OutputClosed,
-    /// It could not be written.
+    /// Writing to standard output failed.
     #[error("cannot write to standard output: {0}")]
     Output(std::io::Error),
-    /// By the operator, in a file or in the environment.
+    /// The configuration file or an environment variable is invalid.
     #[error("{0}")]
     Configuration(#[from] LoadError),
-    /// By the operator, on the command line.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
-    /// Of the conversation with the node.
+    /// The request to the node failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Of anything else.
+    /// Any other error.
     #[error("{0}")]
     Failure(String),
 }
@@ -424,7 +424,7 @@ impl CliError {
     }
 }
 
-/// What the command line takes: for the manual's tests.
+/// Returns the definition of the command line, for the tests that check the manual.
 pub fn command() -> clap::Command {
     Cli::command()
 }
@@ -436,7 +436,7 @@ fn parse(commit: &str) -> Cli {
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
-/// The whole program. `--version` prints `commit`.
+/// Runs the `holdfast` program. `--version` prints `commit`.
 pub fn main(commit: &str) -> ExitCode {
     let _flush = crate::logging::stderr::FlushOnExit;
     let result = match parse(commit).command {
@@ -530,7 +530,7 @@ pub fn main(commit: &str) -> ExitCode {
     }
 }
 
-/// For arguments that name a subscriber or a LAC, whose names need not be UTF-8.
+/// Returns the parser for arguments that name a subscriber or a LAC. Such names need not be UTF-8.
 fn name_argument() -> impl TypedValueParser<Value = String> {
     OsStringValueParser::new().map(|name| {
         name.into_string()
@@ -538,12 +538,12 @@ fn name_argument() -> impl TypedValueParser<Value = String> {
     })
 }
 
-/// Reads a configuration file and those that it names.
+/// Loads a configuration file and the files that it refers to.
 fn load(file: &Path) -> Result<Config, LoadError> {
     Config::load(file, credentials::examine)
 }
 
-/// Says on standard error what went wrong; the code to end with.
+/// Prints the error to standard error, and returns the exit code.
 fn report(error: &CliError) -> ExitCode {
     match error {
         CliError::OutputClosed => {}

@@ -7,7 +7,7 @@ use super::query::{ask, unexpected};
 use super::{CliError, NodeArgs};
 use crate::api::{Reply, Request};
 
-/// Networks that `holdfast status` prints without `--json`.
+/// The maximum number of networks that `holdfast status` prints without `--json`.
 const SHOWN_MAX: usize = 32;
 
 /// Clears the network on all members.
@@ -19,7 +19,7 @@ pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliErr
     }
 }
 
-/// Prints nothing if there are none.
+/// Prints the shared networks, or nothing if there are none.
 pub fn print_shared(networks: &[String], output: &mut Output) -> Result<(), CliError> {
     let list = match networks.len() {
         0 => return Ok(()),

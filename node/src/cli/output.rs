@@ -1,4 +1,5 @@
-//! Standard output that may be closed at any time: `holdfast sessions | head` ends quietly.
+//! Writes to standard output, which may be closed at any time: `holdfast sessions | head` exits without an
+//! error.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, StdoutLock, Write};
@@ -27,42 +28,43 @@ impl Output {
         write!(self.0, "{text}").map_err(mapped)
     }
 
-    /// Writes what is buffered; what is not flushed may be lost without a word.
+    /// Flushes the buffer. Without this call, a write error could go unreported.
     pub fn finish(mut self) -> Result<(), CliError> {
         self.0.flush().map_err(mapped)
     }
 }
 
-/// Says something on standard error, if anybody still reads that.
+/// Prints a line to standard error, and ignores write errors.
 pub fn complain(text: impl Display) {
     crate::logging::stderr::line(text);
 }
 
-/// Prints one text.
+/// Prints `text` and a newline to standard output.
 pub fn print(text: impl Display) -> Result<(), CliError> {
     let mut output = Output::new();
     output.line(text)?;
     output.finish()
 }
 
-/// Prints one value as JSON, for programs and for people.
+/// Prints a value as indented JSON.
 pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
     print(for_terminal(
         &serde_json::to_string_pretty(value).map_err(unwritable)?,
     ))
 }
 
-/// One value as JSON on one line.
+/// Formats a value as JSON on one line.
 pub fn json_line(value: &impl Serialize) -> Result<String, CliError> {
     Ok(for_terminal(&serde_json::to_string(value).map_err(unwritable)?))
 }
 
-/// A value has no JSON form.
+/// Converts the error for a value that cannot be serialized as JSON.
 pub fn unwritable(error: serde_json::Error) -> CliError {
     CliError::Failure(error.to_string())
 }
 
-/// The same JSON value, with `\u` escapes for the characters that JSON allows in a string and that could still control a terminal.
+/// Adds `\u` escapes for characters that are legal in a JSON string but could control a terminal. The JSON
+/// value stays the same.
 fn for_terminal(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
     for character in json.chars() {

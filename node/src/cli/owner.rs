@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::unistd::geteuid;
 
-/// Gives a file that root has made to whoever has its folder.
+/// If running as root, gives the file the owner and group of its directory.
 pub fn hand_over(file: &File, path: &Path) -> std::io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
@@ -16,7 +16,8 @@ pub fn hand_over(file: &File, path: &Path) -> std::io::Result<()> {
     fchown(file, Some(folder.uid()), Some(folder.gid()))
 }
 
-/// What to do where root can read a file and the folder's owner cannot.
+/// Returns a warning with the `chown` command to run, if the owner of the file's directory cannot read the
+/// file.
 pub fn remedy(path: &Path) -> Option<String> {
     let folder = folder(path);
     let (file, owner) = (fs::metadata(path).ok()?, fs::metadata(folder).ok()?);

@@ -10,11 +10,12 @@ use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, 
 
 use super::CliError;
 
-/// Octets of a password that are read at most; none may be as long.
+/// The maximum number of bytes to read. A password must be shorter than this.
 const OCTETS_MAX: usize = 1024;
 const CTRL_C: u8 = 3;
 
-/// From the file, if one is named, else from the environment variable. Empty in the environment is none.
+/// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
+/// variable is treated as unset.
 pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
     let Some(file) = file else {
         let value = std::env::var_os(variable).map(OsStringExt::into_vec);
@@ -33,7 +34,7 @@ pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, Cli
     Ok(Some(without_line_end(octets)))
 }
 
-/// At the terminal, which does not show it; `None` if there is none.
+/// Prompts for the password without echoing it. Returns `None` if standard input is not a terminal.
 pub fn ask(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
     if !io::stdin().is_terminal() {
         return Ok(None);
@@ -49,7 +50,8 @@ pub fn ask(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
     Ok(Some(without_line_end(typed)))
 }
 
-/// One line without an echo. Ctrl-C ends the line and not the process, which could not put the terminal right any more.
+/// Reads one line with echo turned off. Ctrl-C ends the line instead of killing the process, so that the
+/// terminal settings are always restored.
 fn read_hidden() -> io::Result<Vec<u8>> {
     let stdin = io::stdin();
     let before = tcgetattr(&stdin)?;
@@ -65,7 +67,7 @@ fn read_hidden() -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Editors end a file's last line.
+/// Removes the trailing newline that editors add to a file.
 fn without_line_end(mut octets: Vec<u8>) -> Vec<u8> {
     for end in [b'\n', b'\r'] {
         octets.pop_if(|last| *last == end);

@@ -8,7 +8,7 @@ use super::table::TextTable;
 use super::{CliError, NodeArgs, query};
 use crate::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 
-/// What one pool hands out of one kind.
+/// The utilisation of one pool for one kind of address or prefix.
 #[derive(Debug, Serialize, Deserialize)]
 struct Row {
     pool: String,
@@ -18,11 +18,11 @@ struct Row {
     size: u64,
     in_use: u64,
     resting: u64,
-    /// Logins for which nothing was free.
+    /// The number of logins that found the pool exhausted.
     exhausted: u64,
 }
 
-/// Lists them.
+/// Prints the list of pools.
 pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let Reply::Status(status) = query::ask(node, Request::Status { counters: false })? else {
         return Err(query::unexpected());

@@ -9,7 +9,7 @@ use holdfast_protocol::Group;
 use super::{CliError, NodeArgs, human, output, query};
 use crate::api::{ClientError, ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
 
-/// Covers a restart with the largest session table.
+/// Long enough for a restart with the largest session table.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -26,7 +26,7 @@ pub struct PromoteArgs {
     json: bool,
 }
 
-/// Returns when the node owns all tunnel groups.
+/// Promotes the node, and waits until it owns all tunnel groups.
 pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     ask(&args.node, ClusterOrder::Promote { force: args.force }).map_err(|error| match error {
         CliError::Client(ClientError::NoDaemon(_)) => {
@@ -61,7 +61,8 @@ fn ask(node: &NodeArgs, order: ClusterOrder) -> Result<ClusterStatus, CliError> 
     }
 }
 
-/// The old process may also lead and own all groups, but it is not the only voter.
+/// Returns the node's status once the promotion is complete. The node must be the only voter, because the old
+/// process may also have been the leader and owned all groups.
 fn promoted(status: &ClusterStatus) -> Option<&NodeStatus> {
     let voters = status.nodes.iter().filter(|node| node.membership == "voter");
     let own = status.nodes.iter().find(|node| node.id == status.node)?;

@@ -1,4 +1,4 @@
-//! `holdfast pseudowires`
+//! `holdfast pseudowires`: lists the Ethernet pseudowires and their state.
 
 use super::list::{Format, List};
 use super::table::Align::{Left, Right};

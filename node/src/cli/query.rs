@@ -13,7 +13,7 @@ use super::table::TextTable;
 use super::{CliError, NodeArgs, connect, human};
 use crate::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
 
-/// How long `shutdown` waits for the process to end; ending 100,000 sessions properly takes a while.
+/// How long `shutdown` waits for the process to exit. Disconnecting 100,000 sessions cleanly takes a while.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(120);
 
 /// `holdfast tunnels`
@@ -117,7 +117,7 @@ fn site_row(info: &SiteInfo) -> [String; 8] {
     ]
 }
 
-/// Prints the replies to a request as they come.
+/// Sends a request, and prints each reply as a row when it arrives.
 pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
     node: &NodeArgs,
     request: Request,
@@ -207,7 +207,7 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
     ))
 }
 
-/// The single reply to a request.
+/// Sends a request to the node, and returns its single reply.
 pub fn ask(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
     let mut answer = None;
     connect::connect(node)?.request::<CliError>(request, |reply| {
@@ -217,7 +217,7 @@ pub fn ask(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
     answer.ok_or_else(unexpected)
 }
 
-/// Another release's node, most likely.
+/// Returns the error for a reply of the wrong type. The most likely cause is a daemon of another release.
 pub fn unexpected() -> CliError {
     CliError::Failure(
         "unexpected reply from the node; check that this binary and the running daemon are the same version"

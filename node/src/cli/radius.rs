@@ -1,6 +1,7 @@
 //! `holdfast radius test`: sends one Access-Request and shows what Holdfast would do with the reply.
 //!
-//! It needs the configuration file and no running node, so it also works before the first subscriber is moved.
+//! It needs only the configuration file, not a running node, so it also works before the first subscriber is
+//! migrated.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -31,7 +32,7 @@ use crate::io::radius::{Answer, Radius};
 use crate::names;
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
-/// The identifier of the CHAP exchange that is imitated.
+/// The identifier of the simulated CHAP exchange.
 const CHAP_ID: u8 = 1;
 
 #[derive(Debug, Args)]
@@ -152,7 +153,7 @@ struct WithServer<'a> {
     report: &'a Report,
 }
 
-/// The groups of servers that a login would ask.
+/// Returns the RADIUS server groups that a real login would use.
 fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
     if let Some(lac) = test.lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
         return Err(CliError::Usage(format!(
@@ -169,7 +170,7 @@ fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [S
     }
 }
 
-/// The section of the configuration that takes this login before any server is asked.
+/// Returns the configuration section that would handle this login instead of RADIUS, if any.
 fn decides_first(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String> {
     if let Some(forward) = config.forward(test.lac.as_deref().unwrap_or_default(), Some(name)) {
         return Some(format!("[[forward]] {:?}", forward.name));
@@ -183,7 +184,7 @@ fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
         Some(password) => Some(password),
         None => password::ask(&format!("Password for {}: ", names::shown(name)))?,
     };
-    // A server that accepts a whole realm does not look at the password.
+    // An empty password is still useful: a server that accepts a whole realm does not check it.
     let password = password.unwrap_or_else(|| {
         output::complain(format!(
             "sending an empty password; to set one, use --password-file or {PASSWORD_VARIABLE}"
@@ -209,7 +210,8 @@ fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
     })
 }
 
-/// The Access-Request of a login. NAS-Port is 0, which no session has, so a server does not take it for one that is online.
+/// Builds the Access-Request. NAS-Port is 0, which no session uses, so the server cannot confuse the test
+/// with an active session.
 fn content(config: &Config, test: &TestArgs, request: &AuthRequest) -> Result<Content, CliError> {
     let row = SessionRow {
         acct_session_id: format!("test{:016x}", rand::random::<u64>()),

@@ -22,7 +22,7 @@ use crate::io::host;
 use crate::recovery::others::{self, Addresses, WithoutDns};
 use crate::recovery::{self, hold_down};
 
-/// Which node goes on.
+/// The arguments of `holdfast cluster recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     /// Configuration file of the surviving node, which must be stopped
@@ -42,15 +42,15 @@ pub struct RecoverArgs {
     json: bool,
 }
 
-/// What the node's log tells.
+/// What a recovery would do, based on the node's Raft log and the state of the other members.
 struct Plan {
     node: NodeId,
     folder: PathBuf,
-    /// The others of the group that is given up.
+    /// The other members, which the recovery removes.
     lost: Vec<NodeId>,
-    /// Those of them that run, as it seems, and where.
+    /// The members in `lost` that appear to be running, with their addresses.
     answering: Addresses,
-    /// What that means.
+    /// Whether the running members prevent the recovery.
     others: Others,
     /// The members that only forward, because their session table has stopped. They are not in `answering`.
     frozen: BTreeSet<NodeId>,
@@ -62,7 +62,7 @@ struct Plan {
     sessions: usize,
 }
 
-/// Says what is going to be done and what may be lost; does it where `--force` is given.
+/// Prints the recovery plan and what may be lost. Performs the recovery only with `--force`.
 pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let config = super::load(&args.config)?;
     let folder = config.node.data_dir.clone();
@@ -132,7 +132,7 @@ fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError
         return Err(ReadError::Missing);
     }
     host::keep_files_private();
-    // The daemon could not open files that root has created.
+    // Switch to the daemon's user, because the daemon could not open files that root has created.
     if let Ok(lock) = fs::metadata(folder.join(LOCK_FILE))
         && geteuid().is_root()
         && lock.uid() != 0
@@ -141,7 +141,7 @@ fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError
         seteuid(lock.uid().into())?;
     }
     let log = DiskLog::open(folder).map_err(|error| RepairError::Recover(error.into()))?;
-    // The error reports a panic, with the entry that has caused it.
+    // Suppress the panic message: the returned error reports the panic and the log entry that caused it.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| ()));
     let survivor = Survivor::read_repaired(log, config.node.id, repair);
@@ -178,7 +178,8 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
     })
 }
 
-/// Where not even this node's own name is known, those of the others say nothing.
+/// Fails if this node's own DNS name does not resolve. In that case, a failed lookup of another member does
+/// not show that the member is down.
 fn names_lead_somewhere(config: &Config, others: &Addresses) -> Result<(), String> {
     let has_names = others.values().any(|address| address.ip().is_none());
     let own = config.members.iter().find(|member| member.id == config.node.id);
@@ -198,7 +199,7 @@ impl Plan {
         ids.join(", ")
     }
 
-    /// A group of which members still run is not recovered from under them.
+    /// Refuses the recovery while other members are still running.
     fn refuse_if_others_run(&self) -> Result<(), CliError> {
         let node = self.node;
         let answering = others::describe(&self.answering);

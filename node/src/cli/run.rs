@@ -18,10 +18,10 @@ use crate::recovery::promotion;
 use crate::server::{self, ConfigSource};
 use crate::web;
 
-/// Port of L2TP (RFC 2661 §8.1).
+/// The standard L2TP port (RFC 2661 §8.1).
 const PORT: u16 = 1701;
 
-/// Runs until the server ends; its code, or why it could not start.
+/// Runs the daemon and returns its exit code. Reports the error if the daemon cannot start.
 pub fn run(args: RunArgs) -> ExitCode {
     logging::stderr::detach();
     start(args).unwrap_or_else(|error| match super::report(&error) {
@@ -44,14 +44,15 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     forbid_core_dumps();
     host::take_up_capabilities();
     let failure = |error: ParentError| CliError::Failure(error.to_string());
-    // Before anything that takes time: a parent that ends meanwhile must not leave us behind.
+    // Attach to the parent before any slow step, so that this process is not orphaned if the parent exits in
+    // the meantime.
     let leash = args.child_of.map(Leash::take).transpose().map_err(failure)?;
     let _console_port;
     let (config, source): (Config, ConfigSource) = match args.dev {
         false => {
             let file = args.config;
             let config = super::load(&file)?;
-            // Once: the parent process of a node behind an anycast address has read the file already.
+            // Warn only once: the parent process of an anycast node has already printed the warnings.
             if leash.is_none() {
                 check::warn(&file, &config);
             }
@@ -85,10 +86,12 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     Ok(code)
 }
 
-/// Secrets and subscribers' passwords stand in memory. Where the kernel pipes dumps to a program it heeds no limit but this one, of a single
-/// octet (core(5)); a file of that size it does not write.
+/// Disables core dumps, because the process memory contains secrets and subscribers' passwords.
+///
+/// The limit is 1 byte instead of 0: when the kernel pipes dumps to a program, it ignores every other limit
+/// (core(5)). It does not write a core file of that size either.
 fn forbid_core_dumps() {
-    // Who was started with a limit of none may not raise it, and keeps that.
+    // This fails if the process was started with a limit of 0, which then stays in effect.
     let _ = setrlimit(Resource::RLIMIT_CORE, 1, 1);
 }
 
@@ -99,7 +102,7 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
     let here = args
         .port
         .map(|port| ((Ipv4Addr::LOCALHOST, port).into(), Secret::new(config::dev::DEMO)));
-    // Relative to where we are now; the server may be anywhere.
+    // Resolve relative paths now, because the server's working directory may be different.
     let absolute = |path: std::path::PathBuf| {
         std::path::absolute(&path).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
     };
@@ -152,8 +155,9 @@ fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
     Ok(reservation)
 }
 
-/// The port is bound exclusively, so that another node that starts at the same time takes a different one. Only then it is
-/// made available to this node's own listener.
+/// Reserves a TCP port. The port is bound exclusively, so that another node that starts at the same time
+/// takes a different one. `SO_REUSEADDR` is set only afterwards, so that this node's own listener can bind
+/// it.
 fn reserve_port(port: u16) -> std::io::Result<(Socket, SocketAddr)> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())?;
@@ -165,7 +169,7 @@ fn reserve_port(port: u16) -> std::io::Result<(Socket, SocketAddr)> {
     Ok((socket, address))
 }
 
-/// `ADDRESS:PORT`, or an address alone for L2TP's own port.
+/// Parses `ADDRESS[:PORT]`. The default is the standard L2TP port.
 pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     let address = match text.parse::<IpAddr>() {
         Ok(address) => SocketAddr::new(address, PORT),

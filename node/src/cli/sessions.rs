@@ -14,7 +14,7 @@ mod details;
 
 pub use details::show;
 
-/// Which sessions, and how many.
+/// The arguments that filter, sort and limit the session list.
 #[derive(Debug, Args)]
 pub struct Which {
     /// List only the sessions of this user
@@ -34,7 +34,7 @@ pub struct Which {
     top: Option<usize>,
 }
 
-/// Lists them.
+/// Prints the list of sessions.
 pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), CliError> {
     let request = match which.find {
         Some(who) => Request::Find { who },

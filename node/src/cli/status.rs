@@ -8,7 +8,7 @@ use super::{CliError, NodeArgs, human};
 use crate::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
 use crate::metrics::{CounterRow, Limit};
 
-/// Asks and prints.
+/// Requests the node's status and prints it.
 pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
     let Reply::Status(report) = ask(node, Request::Status { counters })? else {
         return Err(unexpected());
@@ -81,7 +81,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         .try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
 }
 
-/// `20: 19 established, 1 half_open`
+/// Formats counts by state, such as `20: 19 established, 1 half_open`.
 fn states(counts: &[StateCount]) -> String {
     let total: u64 = counts.iter().map(|state| state.count).sum();
     let present = counts.iter().filter(|state| state.count > 0);
@@ -154,7 +154,7 @@ fn aggregates(report: &StatusReport, output: &mut Output) -> Result<(), CliError
     table.finish(output)
 }
 
-/// `draining, 3 in use of prefixes that were removed`
+/// Formats the notes on a pool, such as `draining, 3 still in use from removed prefixes`.
 fn pool_notes(pool: &PoolStatus) -> String {
     let draining = pool.draining.then(|| "draining".to_owned());
     let leaving = (pool.leaving > 0).then(|| format!("{} still in use from removed prefixes", pool.leaving));
@@ -278,7 +278,7 @@ fn shards(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     table.finish(output)
 }
 
-/// The limits that say how full the cluster is.
+/// The limits that show the capacity utilisation of the cluster.
 const CAPACITIES: [Limit; 6] = [
     Limit::Tunnels,
     Limit::TunnelIds,
@@ -288,7 +288,7 @@ const CAPACITIES: [Limit; 6] = [
     Limit::OutsideNetworks,
 ];
 
-/// All limits, or the [`CAPACITIES`] and those that were hit.
+/// Prints all limits if `all` is set, and otherwise only the [`CAPACITIES`] and the limits that were hit.
 fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), CliError> {
     let shown: Vec<_> = report
         .limits
@@ -345,7 +345,7 @@ fn counter_table(report: &StatusReport, output: &mut Output) -> Result<(), CliEr
     table.finish(output)
 }
 
-/// `name{shard="3"}`
+/// Formats a counter's name with its labels, such as `name{shard="3"}`.
 fn counter_name(counter: &CounterRow) -> String {
     let labels: Vec<String> = counter
         .labels

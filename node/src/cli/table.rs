@@ -6,15 +6,16 @@ use super::CliError;
 use super::output::Output;
 use crate::names;
 
-/// Rows held back to find the widths; later rows that need more push their neighbours aside.
+/// The number of rows that are buffered to measure the column widths. A wider cell in a later row shifts the
+/// following cells to the right.
 const MEASURED_ROWS: usize = 500;
 
-/// Which side of a column is straight.
+/// The alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Align {
-    /// Text.
+    /// For text.
     Left,
-    /// Numbers.
+    /// For numbers.
     Right,
 }
 
@@ -23,12 +24,12 @@ pub enum Align {
 pub struct TextTable<const N: usize> {
     aligns: [Align; N],
     widths: [usize; N],
-    /// The head and the first rows, until the widths are known.
+    /// The header and the first rows, buffered until the widths are known.
     waiting: Option<Vec<[String; N]>>,
 }
 
 impl<const N: usize> TextTable<N> {
-    /// Column heads with their alignment.
+    /// Creates a table from the title and alignment of each column.
     pub fn new(columns: [(&str, Align); N]) -> Self {
         let head = columns.map(|(title, _)| title.to_owned());
         Self {
@@ -40,7 +41,7 @@ impl<const N: usize> TextTable<N> {
 
     /// Adds a row.
     pub fn row(&mut self, row: [String; N], output: &mut Output) -> Result<(), CliError> {
-        // A peer chose some of these texts; it does not get to move the cursor.
+        // Some cells contain text from a peer, so escape terminal control characters.
         let row = row.map(|cell| names::printable(&cell));
         match &mut self.waiting {
             None => output.line(self.format(&row)),
@@ -55,7 +56,7 @@ impl<const N: usize> TextTable<N> {
         }
     }
 
-    /// Writes what is still held back.
+    /// Writes the rows that are still buffered.
     pub fn finish(mut self, output: &mut Output) -> Result<(), CliError> {
         self.release(output)
     }
@@ -112,7 +113,7 @@ mod tests {
             "4711          20  lac1"
         );
         assert_eq!(table.format(&row(["4711/23", "1", ""])), "4711/23         1");
-        // Each of these takes two columns.
+        // Each of these characters is two terminal columns wide.
         assert_eq!(table.format(&row(["王小明", "1", ""])), "王小明         1");
     }
 }

@@ -15,7 +15,7 @@ use crate::api::{Reply, Request, TraceLine};
 use crate::config::duration;
 use crate::names;
 
-/// Whom, for how long, and where to.
+/// The arguments of `holdfast trace`.
 #[derive(Debug, Args)]
 pub struct TraceArgs {
     /// User name or part of it, calling number, circuit ID, remote ID, address or LAC
@@ -54,7 +54,7 @@ fn reason_of(text: &str) -> Result<String, String> {
     }
 }
 
-/// Shows it until its time is over or somebody interrupts it.
+/// Prints the trace until its time expires or the user interrupts it.
 pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     let TraceArgs {
         who,
@@ -95,7 +95,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         if let Some(capture) = &mut capture {
             capture.add(&line).map_err(failed)?;
         }
-        // Line by line: somebody looks on.
+        // Flush each line, because the user is watching live.
         let mut output = Output::new();
         match json {
             true => output.line(output::json_line(&line)?)?,
@@ -112,7 +112,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Such as `14:02:31.123 node 1 ada <- LCP Configure-Request 1: MRU 1492`.
+/// Formats a trace line, such as `14:02:31.123 node 1 ada <- LCP Configure-Request 1: MRU 1492`.
 fn shown(line: &TraceLine, offset: UtcOffset) -> String {
     let seconds = i64::try_from(line.at_unix_us / 1_000_000).unwrap_or_default();
     let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
@@ -134,7 +134,7 @@ fn shown(line: &TraceLine, offset: UtcOffset) -> String {
     )
 }
 
-/// A classic pcap file of IP packets: the datagrams as they went between LAC and LNS.
+/// Writes the datagrams between LAC and LNS as IP packets to a classic pcap file.
 struct Capture(BufWriter<File>);
 
 impl Capture {
@@ -177,7 +177,7 @@ impl Capture {
             self.0.write_all(&word.to_le_bytes())?;
         }
         self.0.write_all(&packet)?;
-        // Whoever is interrupted has all of it.
+        // Flush each packet, so that the file is complete after Ctrl-C.
         self.0.flush()
     }
 }
@@ -189,7 +189,8 @@ fn octets(digits: &str) -> Option<Vec<u8>> {
         .collect()
 }
 
-/// Without checksums, which readers do not ask for in what was sent.
+/// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do
+/// for captured outgoing packets.
 fn packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
     const UDP: u8 = 17;
     const HOPS: u8 = 64;

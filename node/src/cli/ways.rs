@@ -1,5 +1,5 @@
-//! Checks whether the path MTU to the LACs leaves room for `[ppp] mtu`, as far as that is known before any LAC has
-//! connected.
+//! Checks whether the path MTU to the LACs is large enough for `[ppp] mtu`, as far as that is known before
+//! any LAC has connected.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -7,16 +7,17 @@ use crate::config::Config;
 use crate::dataplane::path;
 use crate::io::path::{PathProbe, interface_mtu};
 
-/// Addresses for documentation (RFC 5737, RFC 3849): where the default route leads. The kernel is asked, nothing is sent.
+/// Documentation addresses (RFC 5737, RFC 3849), used to look up the default route in the kernel. No packet
+/// is sent to them.
 const FAR: (Ipv4Addr, Ipv6Addr) = (
     Ipv4Addr::new(192, 0, 2, 1),
     Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1),
 );
 
-/// Where a datagram leaves, in words, with the LAC's side as far as it is known and the largest IP packet that fits.
+/// A path to the LACs: its description, the LAC's address (or a placeholder), and the path MTU.
 type EgressPath = (String, SocketAddr, u16);
 
-/// Says so if the narrowest path has no room for what sessions may carry.
+/// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
 pub fn narrow(config: &Config) -> Option<String> {
     let room = |(_, peer, mtu): &EgressPath| path::room(*mtu, path::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(room)?;

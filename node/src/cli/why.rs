@@ -13,11 +13,11 @@ use super::{CliError, NodeArgs, human, query};
 use crate::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
 use crate::names;
 
-/// Characters of a name and of a cause in the table.
+/// The maximum length of a name and of a cause in the table, in characters.
 const NAME_MAX: usize = 32;
 const CAUSE_MAX: usize = 80;
 
-/// Asks, and tells it so that it can be read out.
+/// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
 pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
     let Reply::Why(report) = query::ask(
         node,
@@ -53,7 +53,7 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
     output.finish()
 }
 
-/// Prints what `why` knows of one user, without an end.
+/// Prints all stored data about one user as JSON, without the limit that `why` has on the number of calls.
 pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
     let request = Request::Why {
         who: user.clone(),
@@ -72,7 +72,7 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
     )
 }
 
-/// Has it deleted, after asking for confirmation at a terminal.
+/// Deletes a user's call history and graphs on all nodes. Asks for confirmation first if run at a terminal.
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::complain(format_args!(
@@ -177,7 +177,7 @@ fn there(session: &SessionInfo) -> [String; 9] {
     ]
 }
 
-/// `times`: so often in a row.
+/// Returns the table row for a past call. `times` is the number of consecutive identical attempts.
 fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
     let lac = if call.lac.is_empty() {
         &call.lac_address
@@ -202,7 +202,7 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
     ]
 }
 
-/// One long text would push all columns aside; `--json` has it whole.
+/// Truncates a long text, which would otherwise widen its whole column. `--json` prints the full text.
 fn short(text: &str, most: usize) -> String {
     let text = names::printable(text);
     match text.char_indices().nth(most) {

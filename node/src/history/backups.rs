@@ -1,15 +1,16 @@
-//! The copies of the session table that `cluster recover --force` leaves in the data directory. They are the operator's
-//! last resort, so `forget` does not delete them; it reports those that name the user.
+//! Searches the backups of the session table that `cluster recover --force` leaves in the data directory.
+//! They are the operator's last resort, so `forget` does not delete them; it reports those that contain the
+//! user name.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "before-recovery-";
-/// Bytes that are read at once; a snapshot can be large.
+/// The size of one read. A snapshot can be too large to read at once.
 const CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// The first backup directory in which the name occurs, in upper or lower case.
+/// Returns the first backup directory that contains the user name, ignoring case.
 pub(super) fn naming(data_dir: &Path, user: &[u8]) -> io::Result<Option<PathBuf>> {
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;

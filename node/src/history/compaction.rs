@@ -1,11 +1,13 @@
 //! Erases ended sessions from the session table's files, after `forget` and once a day.
 //!
-//! The Raft log names a subscriber until it is compacted. The table itself names a subscriber for a while after the
-//! session has ended: as the last user of an address in hold-down, and in undelivered accounting records. One *round*
-//! therefore compacts up to three times: at once, when the hold-down has ended, and when those records are gone.
+//! The Raft log contains a user name until it is compacted. The table itself also keeps the name for a while
+//! after the session has ended: as the last user of an address in hold-down, and in pending accounting
+//! records. One *round* therefore compacts up to three times: immediately, when the hold-down has ended, and
+//! when those records have been delivered.
 //!
-//! A file holds the time of the next round, so that a restart does not lose it. The file contains no user names, so a
-//! node that restarts during the round for a `forget` erases the last users of all free addresses instead.
+//! A file holds the time of the next round, so that a restart does not lose it. The file contains no user
+//! names, so a node that restarts during the round for a `forget` erases the last users of all free addresses
+//! instead.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -26,16 +28,17 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::history::compaction";
 
-/// In the data directory: when the next round is due, in seconds since 1970.
+/// The file in the data directory that holds the time of the next round, in seconds since 1970.
 const FILE: &str = "compaction-due";
-/// Between two rounds.
+/// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// How often the progress is checked. It also limits how many snapshots a series of `forget` commands causes.
 const POLL: Duration = Duration::from_secs(1);
-/// Forgotten names in one round; beyond it the last users of all free addresses are erased.
+/// The maximum number of user names to erase in one round. Above it, the last users of all free addresses are
+/// erased.
 const NAMES_MAX: usize = 10_000;
 
-/// This node's rounds.
+/// Schedules and runs this node's compaction rounds.
 #[derive(Debug)]
 pub(super) struct Compaction {
     file: PathBuf,
@@ -46,7 +49,7 @@ pub(super) struct Compaction {
 
 #[derive(Debug)]
 struct State {
-    /// When the next round starts, since 1970.
+    /// The Unix time at which the next round starts.
     due: Duration,
     round: Option<Round>,
     /// Counts the rounds that were started.
@@ -56,9 +59,9 @@ struct State {
 #[derive(Clone, Debug, Default)]
 struct Round {
     stage: Stage,
-    /// Forgotten users, in lower case.
+    /// The user names to erase, in lower case.
     names: Arc<BTreeSet<Vec<u8>>>,
-    /// Added to the age of each free address, because table time stands still while a node is stopped.
+    /// Added to the age of each free address, because table time does not advance while a node is stopped.
     overdue: Duration,
 }
 
@@ -67,7 +70,9 @@ struct Round {
 enum Stage {
     #[default]
     Start,
-    /// The table time at which all addresses that were free at the start are off hold. The accounting records of that time are numbered below `owed`.
+    /// Waits for the table time `until_ms`, when the hold-down has ended for all addresses that were free at
+    /// the start of the round. The accounting records pending at the start have sequence numbers below
+    /// `owed`.
     Hold {
         until_ms: u64,
         owed: u64,
@@ -81,7 +86,7 @@ enum Stage {
 }
 
 impl Compaction {
-    /// Continues with what the data directory says.
+    /// Loads the time of the next round from the data directory.
     pub(super) fn load(data_dir: &Path, now: Duration) -> Self {
         let file = data_dir.join(FILE);
         let due = match fs::read_to_string(&file) {
@@ -103,7 +108,7 @@ impl Compaction {
         }
     }
 
-    /// Starts a round that erases `user`. Blocks until a restart would not lose it.
+    /// Starts a round that erases `user`. Blocks until the request is on disk, so that it survives a restart.
     pub(super) fn forget(&self, user: &[u8]) -> io::Result<()> {
         let mut state = self.state();
         let round = state.start_round();
@@ -134,7 +139,8 @@ impl Compaction {
         }
     }
 
-    /// The round in progress and its number. Starts one if it is due, or if the clock was set back.
+    /// Returns the round in progress and its number. Starts a round if one is due, or if the clock was set
+    /// back.
     fn current(&self, now: Duration) -> Option<(u64, Round)> {
         let mut state = self.state();
         if now >= state.due || state.due > now + 2 * INTERVAL {
@@ -167,7 +173,7 @@ impl Compaction {
 }
 
 impl State {
-    /// A round that is in progress starts over, and keeps what it has to erase.
+    /// Starts a round. A round in progress starts over, and keeps its list of names to erase.
     fn start_round(&mut self) -> &mut Round {
         self.started += 1;
         let round = self.round.get_or_insert_default();
@@ -177,7 +183,8 @@ impl State {
 }
 
 impl Round {
-    /// Compacts if what the stage waits for has happened, and returns the next stage. `keep` is `[history] days`.
+    /// Compacts if the current phase has finished waiting, and returns the next phase. `keep` is
+    /// `[history] days`.
     fn step(&self, replica: &mut Replica, keep: Duration) -> Stage {
         if replica.is_compacting() {
             return self.stage;
@@ -186,7 +193,8 @@ impl Round {
         let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
         let next = match self.stage {
             Stage::Start => Stage::Hold {
-                // One step more than the hold lasts, for a session whose end this node has not applied yet.
+                // One step longer than the hold-down, to cover a session whose end this node has not applied
+                // yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
                 owed: table.next_owed(),
             },
@@ -202,14 +210,15 @@ impl Round {
     }
 }
 
-/// If the time cannot be stored, the next start only compacts earlier or later than planned.
+/// Stores the time of the next round. A failure is only logged: at worst, a restarted node compacts earlier
+/// or later than planned.
 fn schedule(file: &Path, due: Duration) {
     if let Err(error) = write_due(file, due) {
         throttled!(warn, target: LOG_TARGET, "cannot write {}: {error}", file.display());
     }
 }
 
-/// Written in place: a crash may leave the file empty, which counts as due.
+/// Writes the file in place. A crash may leave it empty, which means that a round is due.
 fn write_due(path: &Path, due: Duration) -> io::Result<()> {
     let mut file = File::create(path)?;
     writeln!(file, "{}", due.as_secs())?;

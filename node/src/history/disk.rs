@@ -15,24 +15,24 @@ use prost::bytes::Bytes;
 
 use super::Record;
 
-/// What a file begins with; another number is another format.
+/// The first bytes of every file. The digit is the format version.
 pub(super) const MARK: &[u8; 8] = b"HFHIST 1";
 pub(super) const HEAD: usize = 6;
-/// Extension of a file that is being written anew.
+/// The extension of the temporary file that is used to rewrite a file.
 const UNFINISHED: &str = "new";
-/// Octets after which another file is begun.
+/// The file size at which a new file is started.
 const FILE_MAX: u64 = 16 * 1024 * 1024;
-/// A file covers no more time than this, so that what is old enough goes in time.
+/// The longest time span that one file covers, so that expired records are deleted on time.
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// An expired record may stay in its file for this long, so that the file is not rewritten for each one.
 const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
 
-/// How much is kept.
+/// The retention limits of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// For how long; zero: nothing is.
+    /// How long records are kept. Zero disables the history.
     pub keep: Duration,
-    /// Octets of all files.
+    /// The maximum total size of the files, in bytes.
     pub size: u64,
 }
 
@@ -43,22 +43,22 @@ impl Limits {
     }
 }
 
-/// The way to write.
+/// Write access to the history files.
 #[derive(Debug)]
 pub struct Disk {
     folder: PathBuf,
     file: File,
     number: u64,
     octets: u64,
-    /// Of the first record in the file.
+    /// The time of the first record in the current file.
     begun_ms: Option<u64>,
-    /// The time of the oldest record, by file number; `None`: the file is empty. For a file that this process has neither read nor written,
-    /// the first record stands for the oldest.
+    /// The time of the oldest record, by file number, or `None` for an empty file. For a file that this
+    /// process has neither read nor written, the first record is assumed to be the oldest.
     oldest_ms: BTreeMap<u64, Option<u64>>,
 }
 
 impl Disk {
-    /// Goes on behind what is there.
+    /// Opens or creates the history directory, and prepares to append to its last file.
     pub fn open(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         remove_unfinished(folder)?;
@@ -75,7 +75,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Opens the file `self.number` for appending, and cuts off a torn end.
+    /// Opens the file `self.number` for appending, and truncates a torn last record.
     fn resume(&mut self) -> io::Result<()> {
         self.file = open_to_append(&self.folder, self.number)?;
         let there = fs::read(path(&self.folder, self.number))?;
@@ -91,7 +91,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Appends records, in one piece for each file.
+    /// Appends records, with one write per file.
     pub fn append(&mut self, mut records: &[Record]) -> io::Result<()> {
         while let Some(first) = records.first() {
             let is_near = |record: &Record, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
@@ -115,13 +115,13 @@ impl Disk {
         Ok(())
     }
 
-    /// Deletes the oldest files until the rest is small enough, and the records that have expired. The records' own times decide, since
-    /// copying a data directory changes the files' times.
+    /// Deletes expired records, and deletes the oldest files until the total size is within the limit. Expiry
+    /// uses the records' own timestamps, because copying a data directory changes the files' timestamps.
     pub fn prune(&mut self, limits: Limits, now_ms: u64) -> io::Result<()> {
         let expired_before = limits.expired_before(now_ms);
         let files = files(&self.folder)?;
         let mut left: u64 = files.iter().map(|(_, octets)| octets).sum();
-        // One file that cannot be rewritten, on a full disk for example, must not keep the others.
+        // If one file cannot be rewritten, for example on a full disk, the other files must still be pruned.
         let mut outcome = Ok(());
         for (number, octets) in files {
             if left > limits.size && number != self.number {
@@ -140,13 +140,15 @@ impl Disk {
         outcome
     }
 
-    /// Passes every record to `keeps`, which may edit it, and deletes those for which it returns false. Returns how many those were.
+    /// Passes every record to `keeps`, which may edit it, and deletes those for which it returns false.
+    /// Returns the number of deleted records.
     pub fn retain(&mut self, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
         let files = files(&self.folder)?.into_iter();
         files.map(|(number, _)| self.rewrite(number, &keeps)).sum()
     }
 
-    /// [`Self::retain`] for one file. Damaged records go too, since nobody can tell whom they name.
+    /// Applies [`Self::retain`] to one file. Damaged records are deleted too, because their user cannot be
+    /// determined.
     fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
         let path = path(&self.folder, number);
         let old = fs::read(&path)?;
@@ -161,7 +163,7 @@ impl Disk {
                 continue;
             }
             oldest_ms = Some(record.over_ms.min(oldest_ms.unwrap_or(u64::MAX)));
-            // An unchanged record keeps the fields that only a later release knows.
+            // An unchanged record is copied as is, which preserves fields added by a later release.
             new.extend(if record == original {
                 frame(octets)
             } else {
@@ -195,7 +197,7 @@ impl Disk {
         File::open(path(&self.folder, number))?
             .take(longest as u64)
             .read_to_end(&mut start)?;
-        // A file without a readable first record is of no use, and counts as expired.
+        // A file without a readable first record is useless, and is treated as expired.
         let first_ms = Some(records(&start).0.first().map_or(0, |record| over_ms(record)));
         self.oldest_ms.insert(number, first_ms);
         Ok(first_ms)
@@ -204,12 +206,12 @@ impl Disk {
 
 /// Reads all records, the newest first. A damaged record is skipped with the rest of its file.
 pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record)) -> io::Result<()> {
-    // Each is read into the memory of the one before, straight from its file's: there may be millions.
+    // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
     let mut record = Record::default();
     for (number, _) in files(folder)?.into_iter().rev() {
         let text = match fs::read(path(folder, number)) {
             Ok(text) => text,
-            // Deleted meanwhile: it was too old.
+            // The file has expired and was deleted after it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };
@@ -236,7 +238,7 @@ fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
     let new = path.with_extension(UNFINISHED);
     let mut file = File::create(&new)?;
     if let Err(error) = file.write_all(octets).and_then(|()| file.sync_data()) {
-        // The disk is probably full, and the first error says more.
+        // The disk is probably full. Report the write error, which is more informative.
         let _ = fs::remove_file(&new);
         return Err(error);
     }
@@ -245,7 +247,7 @@ fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
         .map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }
 
-/// The time of an encoded record; 0 if it cannot be decoded.
+/// Returns the end time of an encoded record, or 0 if it cannot be decoded.
 fn over_ms(octets: &[u8]) -> u64 {
     Record::decode(octets).map_or(0, |record| record.over_ms)
 }
@@ -255,7 +257,7 @@ fn framed(record: &Record) -> Vec<u8> {
 }
 
 fn frame(body: &[u8]) -> Vec<u8> {
-    // All of its texts are cut where they come in, so it is far smaller.
+    // Records are far smaller than 64 KiB, because their text fields are truncated on receipt.
     let length = u16::try_from(body.len()).unwrap_or(0);
     let body = &body[..length.into()];
     let mut octets = length.to_le_bytes().to_vec();
@@ -264,7 +266,7 @@ fn frame(body: &[u8]) -> Vec<u8> {
     octets
 }
 
-/// All records of a file as they stand there, and how many of its octets are whole.
+/// Returns the encoded records of a file up to the first damaged one, and the length of that intact part.
 fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
     let Some(rest) = text.strip_prefix(MARK) else {
         return (Vec::new(), 0);
@@ -274,7 +276,8 @@ fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
     (records, MARK.len() + length)
 }
 
-/// Splits bytes that begin with a record into records with their heads. Only [`body`] verifies them.
+/// Splits bytes that start at a record boundary into records, including their headers. Only [`body`] verifies
+/// the checksums.
 pub(super) fn frames(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_le_bytes(*rest.first_chunk()?));
@@ -288,7 +291,7 @@ pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
     (crc32c::crc32c(body) == u32::from_le_bytes([a, b, c, d])).then_some(body)
 }
 
-/// Deletes everything.
+/// Deletes the whole history directory.
 pub fn clear(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -296,7 +299,7 @@ pub fn clear(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// What an earlier process or a full disk has left of a file that was written anew.
+/// Removes the temporary files of rewrites that a crash or a full disk has interrupted.
 fn remove_unfinished(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -307,11 +310,11 @@ fn remove_unfinished(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Numbers and sizes, the oldest first.
+/// Returns the number and size of each file, oldest first.
 pub(super) fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
     let mut found = Vec::new();
     let entries = match fs::read_dir(folder) {
-        // Nobody has called yet.
+        // No call has been recorded yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
         entries => entries?,
     };

@@ -1,8 +1,8 @@
-//! An index of the call history in memory, so that a search reads only a small part of the files.
+//! An in-memory index of the call history, so that a search reads only a small part of the files.
 //!
-//! The index divides each file into blocks, and keeps the times and the search terms of each block. The first search builds
-//! it, and each later one adds what was appended. It needs no word from the writer: a file that was rewritten is recognized
-//! when it is opened, and indexed again.
+//! The index divides each file into blocks, and keeps the times and the search terms of each block. The first
+//! search builds it, and each later search adds the appended records. The writer does not notify the index: a
+//! rewritten file is detected when it is opened, and indexed again.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,9 +19,10 @@ use super::Record;
 use super::disk::{self, HEAD, MARK};
 use crate::support::{BlockTerms, BlockTermsBuilder, Sieve};
 
-/// The terms take about 12 % of the size of the files. Beyond this, the oldest files have none, and are always read.
+/// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
+/// oldest files have no terms, and every search reads them.
 pub const TERMS_BYTES_MAX: usize = 128 << 20;
-/// A block ends with the record that takes it to this size.
+/// The target size of a block. A block ends with the record that reaches this size.
 const BLOCK_BYTES: u64 = 32 * 1024;
 
 /// Consecutive records of one file.
@@ -31,12 +32,12 @@ pub struct Block {
     pub oldest_ms: u64,
     pub newest_ms: u64,
     pub terms: BlockTerms,
-    /// Whether [`Record::is_lac_turned_away`] holds for a record.
+    /// Whether the block contains a rejected tunnel. See [`Record::is_lac_turned_away`].
     pub has_turned_away: bool,
     bytes: Range<u64>,
 }
 
-/// See the module.
+/// The block index of all history files.
 #[derive(Debug)]
 pub struct Index {
     folder: PathBuf,
@@ -48,7 +49,8 @@ pub struct Index {
 struct IndexedFile {
     inode: u64,
     length: u64,
-    /// The position and the head of the last record. An inode may be reused, but deleting any record moves the last one.
+    /// The offset and header of the last record, used to detect a rewrite. An inode may be reused, but
+    /// deleting any record moves the last one.
     last: Option<(u64, [u8; HEAD])>,
     blocks: Vec<Block>,
 }
@@ -66,7 +68,7 @@ impl Index {
         &self.folder
     }
 
-    /// The memory that the terms take, and whether a block has none because of the limit.
+    /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
     pub fn usage(&self) -> (usize, bool) {
         let sizes = self
             .files
@@ -76,7 +78,8 @@ impl Index {
         (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
     }
 
-    /// Reads the records of the wanted blocks that pass the sieve, the newest first, until `take` has seen enough.
+    /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
+    /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
     pub fn read(
         &mut self,
         mut is_wanted: impl FnMut(&Block) -> bool,

@@ -33,18 +33,19 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
 
-/// Events that are written in one piece.
+/// The maximum number of events per write.
 const BATCH: usize = 1_024;
-/// In the data directory.
+/// The history's subdirectory in the data directory.
 const FOLDER: &str = "history";
 /// How often expired records are deleted, by the wall clock.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the wall clock and `[history]` are checked for a change.
 const POLL: Duration = Duration::from_secs(1);
-/// The table's clock is wall time within a second or so. What is further away was decided while this node was not there.
+/// The table's clock is within about a second of wall time. An event with a larger difference than this was
+/// committed while this node was down or disconnected.
 const LIVE_S: u64 = 5;
 
-/// Events that may wait for the slowest subscriber to [`History::follow`].
+/// The maximum number of events queued for the slowest receiver from [`History::follow`].
 const FOLLOWED_MAX: usize = 16_384;
 
 /// A subscriber has come online, or a call has ended.
@@ -52,11 +53,11 @@ const FOLLOWED_MAX: usize = 16_384;
 pub enum CallEvent {
     Online(SessionIds, Arc<SessionRow>),
     Ended(Arc<Record>),
-    /// So many logins were not reported.
+    /// This many logins were not reported.
     Missed(u64),
 }
 
-/// The way to the history.
+/// Handle of the call history: controls the writer thread, and provides searches and the event stream.
 #[derive(Debug)]
 pub struct History {
     common: Common,
@@ -66,7 +67,8 @@ pub struct History {
 }
 
 impl History {
-    /// Notes from now on, and what has waited. Must be called where tokio runs.
+    /// Starts the writer thread, which also records the events that are already queued. Must be called inside
+    /// a tokio runtime.
     pub fn start(common: Common, checkpoint: Arc<Checkpoint>, quality: Arc<Quality>) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
         let folder = data_dir.join(FOLDER);
@@ -102,7 +104,7 @@ impl History {
         })
     }
 
-    /// The events of the whole cluster from now on.
+    /// Subscribes to future call events of the whole cluster.
     pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
         self.common.table.published().calls_over.want_logins();
         self.followers
@@ -110,7 +112,7 @@ impl History {
             .subscribe()
     }
 
-    /// Waits until everything is written that was noted before. Blocks.
+    /// Stops the writer thread. Blocks until all queued events are written.
     pub fn stop(&self) {
         self.common.table.published().calls_over.stop();
         let thread = self.thread.lock().expect("nothing panics with it locked").take();
@@ -120,7 +122,7 @@ impl History {
         }
     }
 
-    /// Waits until no other search is running, which occupies no thread.
+    /// Returns a reader as soon as no other search is running. The wait does not block a thread.
     pub async fn reader(&self) -> Reader {
         let (index, metrics) = (self.index.clone().lock_owned().await, &self.common.metrics);
         let (bytes, is_full) = index.usage();
@@ -151,7 +153,7 @@ struct HistoryWriter {
     quality: Arc<Quality>,
     compaction: Arc<Compaction>,
     folder: PathBuf,
-    /// `None`: it could not be opened, or written to; it is tried again.
+    /// `None` if opening or writing failed. The next write opens the files again.
     disk: Option<Disk>,
     noted: refusals::Recent,
     runtime: Handle,
@@ -171,7 +173,7 @@ impl HistoryWriter {
                     Event::Forget(user, told) => {
                         self.write(&std::mem::take(&mut records));
                         let forgotten = self.forget(&user);
-                        // Who has gone away meanwhile needs no answer.
+                        // The requester may no longer be waiting for the result.
                         let _ = told.map(|told| told.send(forgotten));
                     }
                     Event::Look => self.prune(),
@@ -210,7 +212,8 @@ impl HistoryWriter {
     fn over(&self, over: &Over) -> Option<Record> {
         let reason = over.reason.as_deref();
         let ids = (over.tunnel, over.row.id()?);
-        // It was noted when the other session took over, with all that this one has no more.
+        // This call was already recorded when the other session replaced it, with details that its row no
+        // longer has.
         if over.row.ppp.is_none() && reason.is_some_and(|reason| reason.why() == Why::Replaced) {
             return None;
         }
@@ -300,7 +303,8 @@ impl HistoryWriter {
         Err(text)
     }
 
-    /// Otherwise a crash right after `forget` would replay the end of the user's last call, and record it again.
+    /// Syncs the Raft log. Otherwise a crash right after `forget` would replay the end of the user's last
+    /// call, and record it again.
     fn sync_log(&self) -> io::Result<()> {
         let synced = self.runtime.block_on(self.common.table.steer(Replica::sync_log));
         match synced {
@@ -327,13 +331,14 @@ impl HistoryWriter {
         Ok(self.disk.as_mut().expect("just opened"))
     }
 
-    /// Deletes what is too old or too much.
+    /// Deletes the records that exceed the age or size limit.
     fn prune(&mut self) {
         prune(&self.folder, &mut self.disk, limits(&self.common.config.load()));
     }
 }
 
-/// Deletes expired records before the history is started, which waits for a quorum of the cluster. The data directory must be locked. Blocks.
+/// Deletes expired records at start-up, because the history itself starts only once the cluster has a quorum.
+/// The data directory must be locked. Blocks.
 pub fn expire(config: &Config) {
     let folder = config.node.data_dir.join(FOLDER);
     if folder.exists() {
@@ -341,7 +346,8 @@ pub fn expire(config: &Config) {
     }
 }
 
-/// Has expired records deleted: regularly, whether or not calls end, and as soon as a reload changes the limits. To be spawned.
+/// Makes the writer delete expired records: periodically, even if no calls end, and as soon as a reload
+/// changes the limits. Never returns, so spawn it as a task.
 pub async fn look(common: Common) {
     let mut last: Option<(Duration, Limits)> = None;
     loop {
@@ -358,7 +364,7 @@ pub async fn look(common: Common) {
     }
 }
 
-/// `disk` is opened if necessary, and left closed after an error.
+/// Applies the retention limits. `disk` is opened if necessary, and left closed after an error.
 fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
     let pruned = match disk.take() {
         _ if limits.keep.is_zero() => disk::clear(folder),
@@ -378,7 +384,8 @@ fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
     }
 }
 
-/// Whether another subscriber's record says that `user` had the address or prefix which that subscriber was refused.
+/// Returns whether `record` is an address conflict of another subscriber that names `user` as the holder of
+/// the address or prefix.
 fn names_as_holder(record: &Record, user: &[u8]) -> bool {
     let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
     record.why() == Why::AddressInUse
@@ -391,7 +398,8 @@ fn now_ms() -> u64 {
     clock::unix().as_millis() as u64
 }
 
-/// Milliseconds since 1970, for something that the table decided at `unix_s`. That is 0 until a new table's first tick.
+/// Returns the timestamp in milliseconds since 1970 for an event that the table committed at `unix_s`.
+/// `unix_s` is 0 until a new table's first tick.
 fn when(unix_s: u64) -> u64 {
     let now = clock::unix();
     match unix_s == 0 || now.as_secs().abs_diff(unix_s) <= LIVE_S {

@@ -1,4 +1,4 @@
-//! Writes one log line with all details for each ended call.
+//! Writes the log line for each ended call, such as "subscriber offline" or "subscriber refused".
 
 use holdfast_protocol::SessionIds;
 
@@ -6,13 +6,14 @@ use super::Record;
 use crate::logging::{Escaped, Throttle};
 use crate::support::words::{Side, words};
 
-/// Lines a second. A large LAC that fails brings more: their sum is in the next line as `suppressed`, and each call is in the history.
+/// The rate limit for these lines. The failure of a large LAC exceeds it: the next line then has the number
+/// of dropped lines in `suppressed`, and the history still has every call.
 const LINES: usize = 1_000;
 
-/// The target that these lines have always had, by which `[log] level` leaves them out.
+/// The log target of these lines. It must not change, because users filter on it in `[log] level`.
 const LOG_TARGET: &str = "holdfast::table::online";
 
-/// By the node that served.
+/// Logs the end of a call. Only the node that served the call does this.
 pub fn log_over((tunnel, session): SessionIds, record: &Record) {
     static THROTTLE: Throttle = Throttle::allowing(LINES);
     let Some(suppressed) = THROTTLE.admit(|| None) else {

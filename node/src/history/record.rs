@@ -12,36 +12,36 @@ use crate::table::forwarding::address;
 use crate::table::reach;
 use crate::traffic::Totals;
 
-/// As it is kept. Texts are as they came from outside.
+/// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Record {
-    /// When it was over, in milliseconds since 1970.
+    /// When the call ended, in milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub over_ms: u64,
-    /// How long the call was there, in milliseconds.
+    /// The duration of the call, in milliseconds.
     #[prost(uint64, tag = "2")]
     pub lasted_ms: u64,
-    /// How long the subscriber was online; 0: never.
+    /// How long the subscriber was online, or 0 if the session never came up.
     #[prost(uint64, tag = "3")]
     pub online_ms: u64,
     #[prost(bytes = "vec", tag = "4")]
     pub user: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     pub calling_number: Vec<u8>,
-    /// As the LAC calls itself.
+    /// The LAC's Host Name.
     #[prost(bytes = "vec", tag = "6")]
     pub lac: Vec<u8>,
-    /// 4 or 16 octets, as all addresses here.
+    /// 4 or 16 bytes, like all addresses in this record.
     #[prost(bytes = "vec", tag = "7")]
     pub lac_address: Vec<u8>,
     #[prost(bytes = "vec", tag = "8")]
     pub address: Vec<u8>,
-    /// With its length as the 17th octet.
+    /// 16 address bytes, followed by the prefix length.
     #[prost(bytes = "vec", tag = "9")]
     pub link_prefix: Vec<u8>,
     #[prost(bytes = "vec", tag = "10")]
     pub delegated_prefix: Vec<u8>,
-    /// From the subscriber.
+    /// Bytes received from the subscriber.
     #[prost(uint64, tag = "11")]
     pub rx_octets: u64,
     #[prost(uint64, tag = "12")]
@@ -50,15 +50,15 @@ pub struct Record {
     pub why: i32,
     #[prost(bytes = "vec", tag = "14")]
     pub detail: Vec<u8>,
-    /// Name of the accounting session; empty where there was none.
+    /// The Acct-Session-Id, or empty if the call had none.
     #[prost(string, tag = "15")]
     pub session: String,
-    /// Octets of the largest packet to the subscriber, as negotiated.
+    /// The subscriber's negotiated MRU, in bytes.
     #[prost(uint32, tag = "16")]
     pub mru: u32,
     #[prost(string, tag = "17")]
     pub policy: String,
-    /// It was a line of our own.
+    /// Whether this was a site-to-site session.
     #[prost(bool, tag = "18")]
     pub is_line: bool,
     /// Agent Circuit ID (RFC 5515).
@@ -76,7 +76,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Of a session that has left the table.
+    /// Builds the record of a session that was removed from the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
         let ppp = row
             .ppp
@@ -109,7 +109,7 @@ impl Record {
         .because(reason)
     }
 
-    /// With its reason.
+    /// Sets the reason why the call ended.
     pub fn because(self, reason: Option<&Reason>) -> Self {
         Self {
             why: reason.map_or(0, |reason| reason.why),
@@ -118,7 +118,7 @@ impl Record {
         }
     }
 
-    /// With the LAC that it came from.
+    /// Sets the LAC that the call came from.
     pub fn by(self, lac: SocketAddr, host_name: &[u8]) -> Self {
         Self {
             lac: host_name.to_vec(),
@@ -127,7 +127,7 @@ impl Record {
         }
     }
 
-    /// With what it has moved.
+    /// Sets the traffic totals.
     pub fn having_moved(self, totals: Totals) -> Self {
         Self {
             rx_octets: totals.rx_octets,
@@ -136,12 +136,12 @@ impl Record {
         }
     }
 
-    /// Why it is over, with what somebody said of it, safe to be shown.
+    /// Describes why the call ended, including the detail text, escaped for display.
     pub fn cause(&self) -> String {
         words::cause(self.why(), &self.detail)
     }
 
-    /// Everything by which it can be found.
+    /// Returns the fields by which the record can be searched.
     pub fn identity(&self) -> Identity<'_> {
         let [lac, own] = [self.lac_address(), ip(&self.address)].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes().map(|prefix| prefix.map(IpNet::V6));
@@ -154,7 +154,7 @@ impl Record {
         }
     }
 
-    /// The access line that it came from.
+    /// Returns the identifiers of the subscriber's access line.
     pub fn line(&self) -> LineIds<'_> {
         LineIds {
             calling_number: &self.calling_number,
@@ -163,7 +163,7 @@ impl Record {
         }
     }
 
-    /// Whether it tells of a LAC that was refused a tunnel.
+    /// Returns whether this record describes a LAC whose tunnel was rejected.
     pub fn is_lac_turned_away(&self) -> bool {
         matches!(self.why(), Why::LacUnknown | Why::LacSecret)
             || (self.session.is_empty() && self.detail.starts_with(crate::lns::reason::NO_TUNNEL))
@@ -196,12 +196,12 @@ impl Record {
             .chain(self.routes.iter().filter_map(route))
     }
 
-    /// The LAC's.
+    /// The LAC's IP address.
     pub fn lac_address(&self) -> Option<IpAddr> {
         ip(&self.lac_address)
     }
 
-    /// The subscriber's IPv6 networks: the link's, and the delegated one.
+    /// The subscriber's IPv6 link prefix and delegated prefix.
     pub fn prefixes(&self) -> [Option<Ipv6Net>; 2] {
         [&self.link_prefix, &self.delegated_prefix].map(|octets| {
             let (length, address) = octets.split_last()?;

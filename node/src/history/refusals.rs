@@ -1,4 +1,5 @@
-//! Decides which refusals of tunnels and calls are recorded, and which pseudowires they explain.
+//! Deduplicates rejected tunnels and calls before they are recorded, and passes the reason to the affected
+//! pseudowires.
 
 use std::collections::HashSet;
 use std::hash::BuildHasher;
@@ -11,9 +12,10 @@ use crate::table::circuits::CircuitIndex;
 
 /// The same refusal is recorded once in this period.
 const PERIOD_MS: u64 = 60_000;
-/// Refusals in one period that are told apart by their line and text. Further ones are recorded once for each LAC and cause.
+/// The maximum number of refusals per period that are distinguished by access line and text. Further refusals
+/// are recorded once per LAC and cause.
 const DETAILED_MAX: usize = 4_096;
-/// Such LACs in one period. Beyond it, all are forgotten.
+/// The maximum number of LAC and cause pairs to remember. At this limit, the set is cleared.
 const LACS_MAX: usize = 4_096;
 
 /// Hashes of the refusals that were recorded in this period.
@@ -46,13 +48,14 @@ impl Recent {
             .lacs
             .hasher()
             .hash_one((lac, line, &record.user, &record.detail));
-        // Anyone can send an SCCRQ, so refused tunnels must not use up the room for calls.
+        // Anyone can send an SCCRQ, so refused tunnels must not use up the limit for calls.
         let is_new_call = !is_tunnel && self.detailed.len() < DETAILED_MAX && self.detailed.insert(call);
         self.lacs.insert(lac) || is_new_call
     }
 }
 
-/// Gives the reason to the pseudowires that wait for a call from the refused peer.
+/// Stores the reason for the refusal in the status of each pseudowire that waits for a call from the refused
+/// peer.
 pub fn explain_pseudowires(config: &Config, index: &CircuitIndex, record: &Record) {
     let name = record.user.strip_prefix(ethernet::PREFIX.as_bytes());
     let Some(peer) = record

@@ -11,11 +11,11 @@ use super::index::{Block, Index};
 use super::{Record, disk};
 use crate::support::{Key, Match, Sieve, Term, Who, is_same_user};
 
-/// How far apart the ends of one failure are.
+/// Calls that end within this time of each other are attributed to the same outage.
 const TOGETHER_MS: u64 = 60_000;
-/// How long ago a LAC may have been turned away to be reported.
+/// A rejected LAC is reported for this long.
 const LATELY_MS: u64 = 3_600_000;
-/// So many of those LACs are reported.
+/// The maximum number of rejected LACs to report.
 const LACS_MAX: usize = 5;
 /// A search ends when it has found more subscribers than this.
 const SUBSCRIBERS_MAX: usize = 10_000;
@@ -23,18 +23,18 @@ const SUBSCRIBERS_MAX: usize = 10_000;
 /// The calls that match a search text.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Matches {
-    /// The newest ones, newest first.
+    /// The newest matching calls, newest first.
     pub records: Vec<Record>,
-    /// How many more there are.
+    /// The number of matching calls that are not in `records`.
     pub more: u64,
     /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
     pub subscribers: BTreeMap<Key, Record>,
-    /// Whether there are more subscribers than that. Then `more` is a lower bound.
+    /// Whether `subscribers` reached its limit. If so, `more` is a lower bound.
     pub has_more_subscribers: bool,
 }
 
 impl Matches {
-    /// Takes a record that is older than all before it.
+    /// Adds a record, which must be older than all records added before.
     fn add(&mut self, record: &Record, limit: usize, subscribers_max: usize) {
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
@@ -49,18 +49,19 @@ impl Matches {
     }
 }
 
-/// The right to read the history. There is only one, because a search may take a core for seconds. All methods block.
+/// Exclusive read access to the history. Only one search runs at a time, because a search can occupy a CPU
+/// core for seconds. All methods block.
 #[derive(Debug)]
 pub struct Reader {
     pub(super) index: OwnedMutexGuard<Index>,
-    /// In milliseconds since 1970, as all times here.
+    /// The current time in milliseconds since 1970, like all times in this module.
     pub(super) now_ms: u64,
     /// Older records have expired, but may still be in their files.
     pub(super) kept_from_ms: u64,
 }
 
 impl Reader {
-    /// The calls that match exactly this well. The newest `limit` are returned.
+    /// Finds the calls whose match quality is exactly `quality`, and returns the newest `limit` of them.
     pub fn matching(&mut self, who: &Who, quality: Match, limit: usize) -> io::Result<Matches> {
         let (lookup, kept_from_ms, mut matches) =
             (who.lookup(quality), self.kept_from_ms, Matches::default());
@@ -81,7 +82,8 @@ impl Reader {
         Ok(matches)
     }
 
-    /// The newest call from the line of `named` that came after it and sent no user name.
+    /// Returns the newest call without a user name that came from the same access line as `named`, and after
+    /// it.
     pub fn later_unnamed(&mut self, named: &Record) -> io::Result<Option<Record>> {
         let (line, mut later) = (named.line(), None);
         let terms = [Term::unnamed(line), Term::name(&named.user)];
@@ -100,7 +102,8 @@ impl Reader {
         Ok(later)
     }
 
-    /// How many lines of its LAC were lost for the same reason within a minute of this call, itself among them.
+    /// Counts the calls of the same LAC that ended for the same reason within a minute of `with`, including
+    /// `with` itself.
     pub fn together(&mut self, with: &Record) -> io::Result<u64> {
         let (from_ms, until_ms) = (
             with.over_ms.saturating_sub(TOGETHER_MS),
@@ -121,7 +124,7 @@ impl Reader {
         Ok(count)
     }
 
-    /// The LACs that were turned away lately, each once, the newest first.
+    /// Returns one record for each LAC whose tunnel was rejected recently, newest first.
     pub fn turned_away(&mut self) -> io::Result<Vec<Record>> {
         let from_ms = self.now_ms.saturating_sub(LATELY_MS).max(self.kept_from_ms);
         let is_wanted = |block: &Block| block.has_turned_away && block.newest_ms >= from_ms;
@@ -176,7 +179,8 @@ impl Reader {
     }
 }
 
-/// Recognises the calls of a user: those with the user's name, and those without a name from the user's lines.
+/// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
+/// user's access lines.
 pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
     let user = user.to_vec();
     let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());

@@ -17,9 +17,9 @@ const LOG_TARGET: &str = "holdfast::http::connections";
 
 /// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
 const BACKLOG: u32 = 4096;
-/// A client that is silent for so long, or takes so long over TLS, is dropped.
+/// The time limit for the TLS handshake, and for waiting for a request's headers.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of a request's line and headers.
+/// The maximum size of a request line and its headers.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// A connection with or without TLS.
@@ -27,7 +27,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Must be called where tokio runs.
+/// Opens a TCP listener. Must be called inside a tokio runtime.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -48,7 +48,8 @@ pub fn http1() -> http1::Builder {
     builder
 }
 
-/// Runs `speak` for each connection, until it returns or the connection has to make room for a new one.
+/// Accepts connections and runs the handler `speak` for each, until it returns or the connection is evicted
+/// for a new one.
 pub async fn accept<F: Future<Output = ()> + Send>(
     listener: TcpListener,
     certificate: Option<Arc<Certificate>>,
@@ -59,7 +60,8 @@ pub async fn accept<F: Future<Output = ()> + Send>(
         let (stream, client) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Out of descriptors, most likely: they come back, and clients wait in the backlog.
+                // The process is most likely out of file descriptors. Some will be freed, and clients wait in
+                // the backlog until then.
                 tracing::warn!(target: LOG_TARGET, %error, "cannot accept an HTTP connection");
                 sleep(Duration::from_millis(200)).await;
                 continue;

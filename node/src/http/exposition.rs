@@ -8,16 +8,17 @@ use std::fmt::{Display, Write};
 
 use crate::metrics::CounterRow;
 
-/// What the text is sent as.
+/// The content type of the text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Before every name.
+/// The prefix of every metric name.
 const PREFIX: &str = "holdfast_";
 
 /// Names and values of labels.
 pub type Labels<'a> = &'a [(&'a str, &'a str)];
 
-/// See the module. Figures of one name stand together, whenever they were added.
+/// Collects metrics for one scrape. Samples with the same name are grouped, whatever the order in which they
+/// were added.
 #[derive(Debug, Default)]
 pub struct Exposition {
     families: BTreeMap<String, Family>,
@@ -27,22 +28,22 @@ pub struct Exposition {
 struct Family {
     kind: &'static str,
     help: String,
-    /// Labels and value, as they are written.
+    /// The formatted labels and value of each sample.
     samples: Vec<(String, String)>,
 }
 
 impl Exposition {
-    /// A figure that rises and falls. The name says the unit.
+    /// Adds a gauge. The name must include the unit.
     pub fn gauge(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
         self.add("gauge", name, help, written(labels.iter().copied()), &value);
     }
 
-    /// A figure that only rises while the process lives. Its name ends in `_total`.
+    /// Adds a counter, which only increases while the process runs. Its name ends in `_total`.
     pub fn counter(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
         self.add("counter", name, help, written(labels.iter().copied()), &value);
     }
 
-    /// A counter as the operator's commands show it.
+    /// Adds a counter from a row of the status report.
     pub fn row(&mut self, row: &CounterRow) {
         let labels = row
             .labels
@@ -61,12 +62,12 @@ impl Exposition {
         family.samples.push((labels, value.to_string()));
     }
 
-    /// The whole.
+    /// Renders all metrics as text.
     pub fn text(&self) -> String {
         let mut text = String::with_capacity(64 * 1024);
         for (name, family) in &self.families {
             let (help, kind) = (&family.help, family.kind);
-            // Nothing is refused by a String.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
             for (labels, value) in &family.samples {
                 let _ = writeln!(text, "{name}{labels} {value}");
@@ -76,7 +77,7 @@ impl Exposition {
     }
 }
 
-/// Names of LACs and servers come from people: what they write stays within its quotes.
+/// Formats labels. The values are escaped, because names of LACs and servers can contain any character.
 fn written<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let one = |(name, value): (&str, &str)| {
         let value = value

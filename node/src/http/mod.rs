@@ -6,9 +6,10 @@
 //! | `/ready` | 200 if this node would serve a new subscriber, otherwise 503 | The reasons for a 503, one per line |
 //! | `/metrics` | 200 | All metrics, for Prometheus |
 //!
-//! The caller supplies the content through [`Pages`]. This module handles the connections, and limits their number and
-//! duration. All endpoints are read-only. No client can lock out a health probe: `slots` makes room for every new
-//! connection, and requests are served in turn.
+//! The caller supplies the content through [`Pages`]. This module handles the connections, and limits their
+//! number and duration. All endpoints are read-only. No client can lock out a health probe: at the connection
+//! limit an old connection is closed for each new one, and connections take turns to have their requests
+//! served.
 
 pub mod connections;
 pub mod exposition;
@@ -40,9 +41,10 @@ use crate::config::http::HttpConfig;
 
 const LOG_TARGET: &str = "holdfast::http";
 
-/// Between two renderings of `/metrics`, so that scrapes leave time for probes and for the other tasks of this thread.
+/// The minimum pause between two renderings of `/metrics`, so that scrapes leave time for probes and for the
+/// other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
-/// No connection lasts longer, whatever comes over it: whoever watches connects again.
+/// Every connection is closed after this time, even if it is active. Monitoring clients reconnect.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -51,12 +53,12 @@ const OVERVIEW: &str = "holdfast\n\n\
     /ready    readiness: fails if this node cannot accept calls\n\
     /metrics  Prometheus metrics\n";
 
-/// What there is to say.
+/// Supplies the content of the health and metrics endpoints.
 pub trait Pages: Send + Sync + 'static {
-    /// Why this process should be started anew; empty: it is well.
+    /// Returns the reasons why this process should be restarted. Empty if it is healthy.
     fn unwell(&self) -> impl Future<Output = Vec<String>> + Send;
 
-    /// Why a subscriber who dials here would not be served; empty: he would.
+    /// Returns the reasons why this node would not serve a new subscriber. Empty if it is ready.
     fn unready(&self) -> impl Future<Output = Vec<String>> + Send;
 
     /// Whether the node can become ready only if a rolling update goes on to the next member.
@@ -64,22 +66,22 @@ pub trait Pages: Send + Sync + 'static {
         false
     }
 
-    /// All figures, as [`exposition`] writes them.
+    /// Returns all metrics in the format that [`exposition`] writes.
     fn metrics(&self) -> impl Future<Output = String> + Send;
 }
 
-/// Why there is no HTTP.
+/// Why the HTTP server cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// The address.
+    /// The listen address cannot be bound.
     #[error("cannot listen for HTTP on {0}: {1}; check [http] listen")]
     Listen(SocketAddr, io::Error),
-    /// The certificate.
+    /// The certificate or its key cannot be loaded.
     #[error("cannot serve HTTPS: {0}; check [http] certificate")]
     Certificate(String),
 }
 
-/// Sockets that nobody serves yet.
+/// Listening sockets that do not accept connections yet.
 pub struct Sockets {
     listeners: Vec<TcpListener>,
     certificate: Option<Certificate>,
@@ -92,10 +94,10 @@ impl std::fmt::Debug for Sockets {
 }
 
 impl Sockets {
-    /// Opens all that the configuration names. Must be called where tokio runs.
+    /// Opens all configured listeners. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// The first thing that went wrong; nothing stays open.
+    /// Returns the first error, and leaves no socket open.
     pub async fn open(config: Option<&HttpConfig>) -> Result<Self, HttpError> {
         let mut listeners = Vec::new();
         for address in config.iter().flat_map(|config| &config.listen) {
@@ -109,7 +111,7 @@ impl Sockets {
         })
     }
 
-    /// Serves each address until the task that this gives is dropped.
+    /// Returns one future per listener, which serves requests until it is dropped.
     pub fn serve<P: Pages>(
         self,
         pages: &Arc<P>,
@@ -181,7 +183,8 @@ impl<P: Pages> Server<P> {
         }
         match uri.path() {
             "/live" => verdict("live", &slot.protecting(self.pages.unwell()).await),
-            // A query, because older releases ignore it, and the chart must work with their images too.
+            // This is a query parameter because older releases ignore it, and the Helm chart must work with
+            // their images too.
             "/ready" if uri.query() == Some("rollout") && self.pages.awaits_next_restart() => {
                 verdict("waiting for the restart of a frozen member", &[])
             }

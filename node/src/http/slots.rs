@@ -1,5 +1,5 @@
-//! The connection limit. A new connection is never refused, since it may be a health probe: an old one is closed to
-//! make room.
+//! Limits the number of HTTP connections. A new connection is never refused, because it may be a health
+//! probe. An old connection is evicted instead.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -11,15 +11,16 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::metrics::{Limit, Metrics};
 
-/// Open connections, on all addresses together.
+/// The maximum number of open connections, over all listeners.
 pub(super) const MAX_CONNECTIONS: usize = 256;
 /// With more connections than this, each is closed after one response.
 pub(super) const MAX_KEEP_ALIVE: usize = 32;
-/// A connection is not closed for another before it is this old, so that a probe has time for its TLS handshake and request. Newer
-/// connections wait in the kernel's backlog, which therefore drains at no less than 1,280 connections per second.
+/// A connection is not evicted before it is this old, so that a probe has time for its TLS handshake and
+/// request. Newer connections wait in the kernel's backlog, which therefore drains at no less than 1,280
+/// connections per second.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// The open connections.
+/// The connection slots of one server. Each open connection holds one.
 #[derive(Debug)]
 pub struct Slots {
     free: Arc<Semaphore>,
@@ -39,7 +40,7 @@ pub struct Slot {
 
 #[derive(Debug, Default)]
 struct Open {
-    /// By number, so the oldest is first.
+    /// Keyed by sequence number, so the oldest is first.
     connections: BTreeMap<u64, Connection>,
     next_number: u64,
 }
@@ -54,7 +55,7 @@ struct Connection {
 }
 
 impl Slots {
-    /// All are free. `limit` is where their use is counted.
+    /// Creates the slots, all free. Their usage is reported in the metric `limit`.
     pub fn new(metrics: Arc<Metrics>, limit: Limit) -> Arc<Self> {
         metrics.set_limit(limit, MAX_CONNECTIONS as u64);
         Arc::new(Self {
@@ -95,7 +96,8 @@ impl Slots {
         }
     }
 
-    /// Tells one connection to close, unless all candidates are too young. Returns when to try again if no slot has become free.
+    /// Signals one connection to close, unless all candidates are in their grace period. Returns when to try
+    /// again if no slot has become free.
     fn evict(&self, now: Instant) -> Instant {
         let mut open = self.open();
         match open.victim(now) {
@@ -121,8 +123,9 @@ impl Slots {
 }
 
 impl Open {
-    /// The connection to close: the oldest that is not protected, or else the oldest. A client with more than half of
-    /// the slots loses its own. `Err`: none is old enough before then.
+    /// Selects the connection to evict: the oldest unprotected one, or else the oldest. If one client holds
+    /// more than half of the slots, only its connections are candidates. `Err` holds the time at which the
+    /// first candidate's grace period ends.
     fn victim(&self, now: Instant) -> Result<u64, Instant> {
         let greedy = self.greedy_client();
         let all = self.connections.iter();
@@ -149,7 +152,8 @@ impl Slot {
         self.eviction.notified().await;
     }
 
-    /// Awaits the answer to a health probe or to an authenticated request. Meanwhile other connections are closed first.
+    /// Awaits the response to a health probe or to an authenticated request. During the wait, other
+    /// connections are evicted before this one.
     pub async fn protecting<T>(&self, answer: impl Future<Output = T>) -> T {
         let set = |is_protected| {
             if let Some(connection) = self.slots.open().connections.get_mut(&self.number) {
@@ -180,7 +184,8 @@ impl Drop for Slot {
 mod tests {
     use super::*;
 
-    /// All slots, taken at `accepted` by the clients whose addresses end in `client(number)`.
+    /// Returns a full set of connections, all accepted at `accepted`. `client(number)` is the last byte of
+    /// each client's address.
     fn full(accepted: Instant, client: impl Fn(u64) -> u8) -> Open {
         let connection = |number| Connection {
             client: IpAddr::from([192, 0, 2, client(number)]),

@@ -9,7 +9,7 @@ use super::*;
 use crate::config::http::TlsFiles;
 use crate::metrics::{Limit, Metrics};
 
-/// Ready or not, and never well.
+/// A fake node that always fails the liveness check. The field is its readiness.
 struct Node(bool);
 
 impl Pages for Node {

@@ -14,10 +14,10 @@ use crate::config::pem;
 
 const LOG_TARGET: &str = "holdfast::http::tls";
 
-/// A certificate is this old at most when it is shown.
+/// The files are read again for a new connection if they were last read this long ago.
 const READ_AGAIN: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// A server certificate that is periodically reloaded from its files.
 pub struct Certificate {
     /// The section of the configuration that names the files.
     section: &'static str,
@@ -32,8 +32,10 @@ impl std::fmt::Debug for Certificate {
 }
 
 impl Certificate {
+    /// Loads the certificate and its key.
+    ///
     /// # Errors
-    /// What is wrong with the files.
+    /// The files cannot be read or used.
     pub fn read(section: &'static str, files: TlsFiles) -> Result<Self, String> {
         let acceptor = acceptor(&files)?;
         Ok(Self {
@@ -43,7 +45,8 @@ impl Certificate {
         })
     }
 
-    /// For one more connection. Files that are wrong by now are said, and the certificate that was read before them is shown.
+    /// Returns the TLS acceptor for a new connection. If a reload fails, logs a warning and keeps the
+    /// previous certificate.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if read.0.elapsed() >= READ_AGAIN {

@@ -9,10 +9,10 @@ use toml_edit::Value;
 use super::draft::Item;
 use super::source::Origin;
 
-/// Shortest prefix of a pool.
+/// The shortest prefix length that a pool allows.
 const SHORTEST: u8 = 10;
 
-/// Addresses from the first to the last, which come from one line.
+/// An inclusive address range from one line of the old configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
     pub first: Ipv4Addr,
@@ -20,13 +20,13 @@ pub struct Range {
     pub origin: Origin,
 }
 
-/// Reads `192.0.2.0/24` as the addresses from the one named to the end of its network.
+/// Parses `192.0.2.0/24` as the range from the given address to the end of its network.
 pub fn with_length(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let net: Ipv4Net = text.parse().ok()?;
     Some((net.addr(), net.broadcast()))
 }
 
-/// Reads `192.0.2.10-200`.
+/// Parses a range of the form `192.0.2.10-200`.
 pub fn to_last_octet(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let (first, last) = text.split_once('-')?;
     let (first, last): (Ipv4Addr, u8) = (first.parse().ok()?, last.parse().ok()?);
@@ -34,9 +34,11 @@ pub fn to_last_octet(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     (d <= last).then(|| (first, Ipv4Addr::new(a, b, c, last)))
 }
 
-/// The prefixes that hold all addresses of the ranges, and how many addresses lie at the prefixes' ends, where nobody gets them.
+/// Returns prefixes that cover the ranges, and the number of addresses that are lost because Holdfast does
+/// not assign a prefix's first and last address.
 ///
-/// `gateway` is nobody's either: a range that leaves out nothing but that and the ends of a network is the whole network.
+/// `gateway` is never assigned either. A range that omits only the gateway, network and broadcast addresses
+/// becomes the whole network.
 pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Item>, u64) {
     ranges.sort_by_key(|range| (range.first, range.last));
     let mut joined: Vec<Range> = Vec::new();
@@ -78,12 +80,12 @@ fn cover(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>) -> Vec<Ipv4
     Ipv4Subnets::new(from, to, SHORTEST).collect()
 }
 
-/// Length of the longest prefix that holds both.
+/// Returns the length of the longest prefix that contains both addresses.
 fn common_length(first: Ipv4Addr, last: Ipv4Addr) -> u8 {
     (u32::from(first) ^ u32::from(last)).leading_zeros() as u8
 }
 
-/// Of such an address nobody expected to be given out.
+/// Returns whether the address ends in .0 or .255. Operators do not expect such addresses to be assigned.
 fn is_odd(address: Ipv4Addr) -> bool {
     matches!(address.octets()[3], 0 | 255)
 }
@@ -116,14 +118,14 @@ mod tests {
     fn ranges_become_prefixes() {
         let one = |text: &str| (vec![text.to_owned()], 0);
         assert_eq!(of(&[("192.0.2.0", "192.0.2.255")], None), one("192.0.2.0/24"));
-        // Without the network's own address and the gateway's.
+        // The range omits the network address and the gateway.
         let range = ("192.168.0.2", "192.168.0.255");
         assert_eq!(of(&[range], Some("192.168.0.1")), one("192.168.0.0/24"));
         assert_eq!(
             of(&[("192.168.0.1", "192.168.0.254")], None),
             one("192.168.0.0/24")
         );
-        // Neighbours and doubles are one range.
+        // Adjacent and overlapping ranges are merged.
         let halves = [
             ("10.0.0.128", "10.0.0.255"),
             ("10.0.0.0", "10.0.0.127"),

@@ -1,15 +1,17 @@
-//! Dynamic authorization (RFC 5176) and Interim-Updates, for which accel-ppp and l2tpns have the same defaults.
+//! Converts the settings for CoA (RFC 5176) and Interim-Updates, for which accel-ppp and l2tpns have the same
+//! defaults.
 
 use super::draft::{Draft, DraftTable, Item};
 use super::source::Origin;
 
-/// What `[accounting] interim_interval` takes besides 0, in seconds.
+/// The valid range of `[accounting] interim_interval` besides 0, in seconds.
 const INTERIM_MIN_S: u64 = 60;
 const INTERIM_MAX_S: u64 = 24 * 3600;
 
 const ANY_SENDER: &str = "0.0.0.0/0";
 
-/// Writes `[coa]`, and a `[[coa_client]]` for each of `senders`; `None` is any sender that knows the secret.
+/// Writes `[coa]`, and a `[[coa_client]]` for each of `senders`. `None` allows any sender that has the
+/// secret.
 pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: Origin, draft: &mut Draft) {
     let coa = draft.section("coa");
     coa.list("listen", vec![address]);

@@ -6,7 +6,7 @@ use toml_edit::Value;
 use super::notes::{Kind, Left};
 use super::source::Origin;
 
-/// Sections in the order in which they are written; those marked are lists of tables.
+/// The sections in output order. The flag is true for an array of tables.
 pub const SECTIONS: [(&str, bool); 18] = [
     ("node", false),
     ("tun", false),
@@ -31,13 +31,14 @@ pub const SECTIONS: [(&str, bool); 18] = [
 /// A value, or an element of a list.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// As TOML has it.
+    /// The TOML value.
     pub value: Value,
-    /// `None`: it is ours, and stays whatever the check says.
+    /// The line in the old file. `None` for a value that the import generated, which is kept even if
+    /// validation rejects it.
     pub origin: Option<Origin>,
 }
 
-/// What a key is set to.
+/// The value of a key.
 #[derive(Clone, Debug)]
 pub enum Setting {
     /// `key = value`
@@ -49,31 +50,30 @@ pub enum Setting {
 /// A key with its setting.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Its name.
     pub key: &'static str,
-    /// What it is set to.
     pub setting: Setting,
-    /// Stands above it as a comment.
+    /// A comment to write above the key.
     pub remark: Option<String>,
 }
 
 /// A section, or one table of a list.
 #[derive(Clone, Debug)]
 pub struct DraftTable {
-    /// Its name.
+    /// The name of the section.
     pub section: &'static str,
-    /// Its keys, in the order in which they were set.
+    /// The keys, in the order in which they were set.
     pub entries: Vec<Entry>,
-    /// Where it comes from as a whole. Such a table goes when a key is refused without which it makes no sense.
+    /// The line from which the whole table was converted. A table with an origin is removed if validation
+    /// rejects one of its essential keys.
     pub origin: Option<Origin>,
-    /// Stands above it as a comment.
+    /// A comment to write above the table.
     pub remark: Option<String>,
 }
 
-/// See the module.
+/// The configuration that is being built, and the notes on it.
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
-    /// In no particular order, but that of a list's tables.
+    /// The order matters only among the tables of one array.
     pub tables: Vec<DraftTable>,
     left: Vec<Left>,
     /// Sections that are written as comments, ready to be used.
@@ -81,7 +81,7 @@ pub struct Draft {
 }
 
 impl Item {
-    /// A value of the old file.
+    /// Creates a value that comes from the old file.
     pub fn new(value: impl Into<Value>, origin: Origin) -> Self {
         Self {
             value: value.into(),
@@ -89,7 +89,7 @@ impl Item {
         }
     }
 
-    /// One of ours.
+    /// Creates a value that the import generates, without a source line.
     pub fn own(value: impl Into<Value>) -> Self {
         Self {
             value: value.into(),
@@ -99,7 +99,7 @@ impl Item {
 }
 
 impl DraftTable {
-    /// An empty one.
+    /// Creates an empty table.
     pub fn new(section: &'static str, origin: Option<Origin>) -> Self {
         Self {
             section,
@@ -109,7 +109,7 @@ impl DraftTable {
         }
     }
 
-    /// Sets a key, in the place of what it was set to.
+    /// Sets a key, replacing any previous value.
     pub fn set(&mut self, key: &'static str, item: Item) -> &mut Entry {
         self.entry(key, Setting::One(item))
     }
@@ -119,12 +119,12 @@ impl DraftTable {
         self.entry(key, Setting::List(items))
     }
 
-    /// What a key is set to.
+    /// Returns the entry for a key.
     pub fn get(&self, key: &str) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
-    /// The text that a key is set to.
+    /// Returns a key's value as a string.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.get(key)?.items().first()?.value.as_str()
     }
@@ -141,7 +141,7 @@ impl DraftTable {
 }
 
 impl Entry {
-    /// Puts a comment above it.
+    /// Sets the comment above the key.
     pub fn remark(&mut self, text: impl Into<String>) {
         self.remark = Some(text.into());
     }
@@ -156,7 +156,7 @@ impl Entry {
 }
 
 impl Draft {
-    /// A section that exists once.
+    /// Returns a section that occurs only once, and creates it if necessary.
     pub fn section(&mut self, section: &'static str) -> &mut DraftTable {
         let place = self.tables.iter().position(|table| table.section == section);
         let place = place.unwrap_or_else(|| {
@@ -166,7 +166,7 @@ impl Draft {
         &mut self.tables[place]
     }
 
-    /// One more table of a list.
+    /// Appends a table to an array of tables.
     pub fn add(&mut self, table: DraftTable) {
         self.tables.push(table);
     }
@@ -176,7 +176,8 @@ impl Draft {
         self.tables.iter().filter(move |table| table.section == section)
     }
 
-    /// Notes a line that is not carried over, or only in part, where subscribers and billing do not notice.
+    /// Adds a note on a line that is not converted, or only in part, with no effect on subscribers or
+    /// billing.
     pub fn leave(&mut self, origin: Origin, why: impl Into<String>) {
         let (kind, why) = (Kind::Unused, why.into());
         self.left.push(Left { kind, origin, why });
@@ -188,23 +189,23 @@ impl Draft {
         self.left.push(Left { kind, origin, why });
     }
 
-    /// What was left out so far.
+    /// Returns the notes added so far.
     pub fn left(&self) -> &[Left] {
         &self.left
     }
 
-    /// Puts it in the order of the files.
+    /// Sorts the notes and removes duplicates.
     pub fn sort_left(&mut self) {
         self.left.sort();
         self.left.dedup();
     }
 
-    /// The same, for good.
+    /// Consumes the draft and returns its notes.
     pub fn into_left(self) -> Vec<Left> {
         self.left
     }
 
-    /// What cannot be the same in two LNSs that run side by side.
+    /// Lists the settings that must differ while the old LNS and Holdfast run side by side.
     pub fn beside(&self) -> Vec<String> {
         let has = |section: &'static str, keys: &[&str]| {
             self.all(section)

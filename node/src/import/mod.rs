@@ -25,7 +25,7 @@ use draft::Draft;
 use notes::Notes;
 use source::{Files, Find, Found, SourceError};
 
-/// The note on a secret that Holdfast would send as other bytes than the old program did.
+/// The warning for a secret that Holdfast would encode differently from the old LNS.
 const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, \
                         which the peer will not accept; agree on a new secret with the peer";
 
@@ -34,7 +34,7 @@ const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authentica
                                 \"yes\", which is safer, once your RADIUS server signs its replies (see \
                                 docs/radius.md).";
 
-/// Whose configuration it is.
+/// The LNS whose configuration is imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// `/etc/l2tpns/startup-config`
@@ -53,23 +53,24 @@ impl Format {
     }
 }
 
-/// What came of a configuration.
+/// The result of an import.
 #[derive(Debug)]
 pub struct Imported {
     /// The new file, which holds the secrets of the old one.
     pub text: String,
-    /// What changes, and every line that was not carried over. Never a secret.
+    /// The changes in behaviour, and every line that was not converted. The notes never contain secrets.
     pub notes: Notes,
-    /// What has to be filled in before the file can be used, with its line in `text`.
+    /// The settings that the operator must fill in before the file can be used, with their lines in `text`.
     pub missing: Vec<Mistake>,
-    /// What has to differ between the two LNSs while both run, one sentence each.
+    /// The settings that must differ between the two LNSs while both run, one sentence each.
     pub beside: Vec<String>,
 }
 
-/// Turns the configuration `first` into ours. `find` brings the files that it names; `target` is what mistakes are reported of.
+/// Converts the configuration whose main file is `first`. `find` loads the files that it refers to. `target`
+/// is the output file's name for error messages.
 ///
 /// # Errors
-/// The file is none of this format, or too large.
+/// The file is not in this format, or is too large.
 pub fn import(
     format: Format,
     first: Found,

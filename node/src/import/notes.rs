@@ -2,32 +2,31 @@
 
 use super::source::Origin;
 
-/// Octets of what a line is called by in a note.
+/// The maximum length of an option's name in a note, in bytes.
 const WHAT_MAX: usize = 60;
-/// Names of lines that are left for one reason; their numbers are all there.
+/// The maximum number of option names in one note. The note still lists all line numbers.
 const NAMES_MAX: usize = 6;
 
-/// How much a note matters.
+/// The severity of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Subscribers, RADIUS servers or billing can notice a difference.
     Change,
-    /// The line is not carried over, and the service stays the same.
+    /// The line is not converted, and the service stays the same.
     Unused,
 }
 
 /// A note on a line, or on the default of an option that the file does not set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Left {
-    /// How much it matters.
     pub kind: Kind,
-    /// Where.
+    /// The line that the note refers to.
     pub origin: Origin,
-    /// Why, or what there is instead.
+    /// The reason, or Holdfast's alternative.
     pub why: String,
 }
 
-/// All of them, in the order of the files and lines.
+/// All notes of an import, ordered by file and line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
     names: Vec<String>,
@@ -35,18 +34,19 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// `names` of the files by their index.
+    /// Creates the list. `names` holds the file names, by file index.
     pub fn new(names: Vec<String>, left: Vec<Left>) -> Self {
         Self { names, left }
     }
 
-    /// The notes of one kind as compilers write them: `FILE:LINE: WHAT: WHY`. Neighbours with the same text share a line.
+    /// Formats the notes of one kind like compiler messages: `FILE:LINE: WHAT: WHY`. Consecutive notes with
+    /// the same text are merged.
     pub fn texts(&self, kind: Kind) -> Vec<String> {
         texts(&self.left, kind, |file| format!("{}:", self.names[file]))
     }
 }
 
-/// As [`Notes::texts`]; `place` gives the text before a file's line numbers.
+/// Formats notes like [`Notes::texts`]. `place` returns the prefix for a file's line numbers.
 pub fn texts(left: &[Left], kind: Kind, place: impl Fn(usize) -> String) -> Vec<String> {
     let left: Vec<&Left> = left.iter().filter(|left| left.kind == kind).collect();
     let groups = left.chunk_by(|a, b| a.origin.file == b.origin.file && a.why == b.why);
@@ -70,7 +70,7 @@ pub fn texts(left: &[Left], kind: Kind, place: impl Fn(usize) -> String) -> Vec<
     groups.map(text).collect()
 }
 
-/// Rising numbers as `2,5,7-9`.
+/// Formats ascending numbers as `2,5,7-9`.
 fn ranges(numbers: impl Iterator<Item = usize>) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for number in numbers {
@@ -86,7 +86,8 @@ fn ranges(numbers: impl Iterator<Item = usize>) -> String {
     ranges.into_iter().map(text).collect::<Vec<_>>().join(",")
 }
 
-/// A name out of a foreign file, which does not get to move the cursor or to end a comment.
+/// Truncates a name from the old file and replaces its control characters, so that it cannot control the
+/// terminal or end a comment.
 pub fn plain(text: &str) -> String {
     let end = text.floor_char_boundary(WHAT_MAX);
     let more = if end < text.len() { "..." } else { "" };

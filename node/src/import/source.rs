@@ -2,57 +2,58 @@
 
 use std::fmt;
 
-/// Octets of one file. A hundred thousand users take 10 MB.
+/// The maximum size of one file, in bytes. 100,000 users take 10 MB.
 pub const FILE_MAX: usize = 64 << 20;
-/// Files at once, those that others include among them.
+/// The maximum number of files in one import, counting included files.
 pub const FILES_MAX: usize = 64;
 
-/// A file that was found.
+/// The name and contents of an input file.
 #[derive(Debug)]
 pub struct Found {
-    /// As people are told of it.
+    /// The name to show in messages.
     pub name: String,
-    /// As they are on disk.
+    /// The raw contents.
     pub octets: Vec<u8>,
 }
 
-/// Brings a file that another one names, or says why not.
+/// A callback that loads a file to which another file refers, or returns an error message.
 pub type Find<'a> = dyn FnMut(&str) -> Result<Found, String> + 'a;
 
-/// Why nothing can be made of a file.
+/// Why the input cannot be imported.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// Beyond [`FILE_MAX`].
+    /// A file is larger than [`FILE_MAX`].
     #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_MAX >> 20)]
     TooLarge(String),
-    /// More of them than [`FILES_MAX`].
+    /// There are more than [`FILES_MAX`] files.
     #[error("{0} and its included files exceed the limit of {FILES_MAX} files; check for an include loop")]
     TooMany(String),
-    /// Perhaps the other command was meant.
+    /// The file is not in the selected format. The user may have chosen the wrong subcommand.
     #[error("{name} is not a configuration file for {program}; {hint}")]
     Foreign {
-        /// Of the file.
+        /// The file's name.
         name: String,
-        /// Whose configuration it was taken for.
+        /// The LNS whose format was expected.
         program: &'static str,
-        /// What to do.
+        /// Advice for the user.
         hint: &'static str,
     },
 }
 
-/// Where something stood.
+/// A location in the old configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     /// Index of the file.
     pub file: usize,
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What stood there, without any value: that may be a secret.
+    /// The name of the option or command. The value is omitted, because it may be a secret.
     pub what: String,
 }
 
 impl Origin {
-    /// Names something that the file does not set, so that the old program's default applied. It sorts after all lines.
+    /// Returns the origin for an option that the file does not set, so that the old LNS's default applied. It
+    /// sorts after all lines.
     pub fn default_of(what: impl Into<String>) -> Self {
         Self {
             file: usize::MAX,
@@ -76,16 +77,16 @@ pub use SourceLine as Line;
 pub struct SourceLine {
     /// Index of the file.
     pub file: usize,
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub number: usize,
-    /// Without white space at its end.
+    /// The text without trailing whitespace.
     pub text: String,
-    /// It was not UTF-8 and was read as Latin-1.
+    /// Whether the line was invalid UTF-8 and was decoded as Latin-1.
     pub is_latin1: bool,
 }
 
 impl SourceLine {
-    /// Names the line, or a part of it.
+    /// Returns this line's location, labelled with `what`.
     pub fn origin(&self, what: impl Into<String>) -> Origin {
         Origin {
             file: self.file,
@@ -95,7 +96,7 @@ impl SourceLine {
     }
 }
 
-/// The files that were read so far, and the way to others.
+/// The files that were read so far, and the callback that loads further files.
 pub struct Files<'f, 'a> {
     names: Vec<String>,
     first: Vec<SourceLine>,
@@ -111,10 +112,10 @@ impl fmt::Debug for Files<'_, '_> {
 }
 
 impl<'f, 'a> Files<'f, 'a> {
-    /// Begins with the file that the user named.
+    /// Reads the main file, which the user specified.
     ///
     /// # Errors
-    /// It is too large.
+    /// The file is too large.
     pub fn new(first: Found, find: &'f mut Find<'a>) -> Result<Self, SourceError> {
         let mut files = Self {
             names: Vec::new(),
@@ -125,20 +126,20 @@ impl<'f, 'a> Files<'f, 'a> {
         Ok(files)
     }
 
-    /// The lines of the first file, once.
+    /// Takes the lines of the main file. Later calls return nothing.
     pub fn take_first(&mut self) -> Vec<SourceLine> {
         std::mem::take(&mut self.first)
     }
 
-    /// What the first file is called.
+    /// Returns the name of the main file.
     pub fn first_name(&self) -> &str {
         &self.names[0]
     }
 
-    /// The lines of a further one; the inner error says why it cannot be had.
+    /// Reads the lines of another file. The inner error explains why the file cannot be loaded.
     ///
     /// # Errors
-    /// It is too large, or there are too many.
+    /// The file is too large, or there are too many files.
     pub fn more(&mut self, path: &str) -> Result<Result<Vec<SourceLine>, String>, SourceError> {
         match (self.find)(path) {
             Ok(found) => self.lines(found).map(Ok),
@@ -146,7 +147,7 @@ impl<'f, 'a> Files<'f, 'a> {
         }
     }
 
-    /// The names by index.
+    /// Returns the file names, by file index.
     pub fn into_names(self) -> Vec<String> {
         self.names
     }
@@ -162,7 +163,7 @@ impl<'f, 'a> Files<'f, 'a> {
         let file = self.names.len();
         self.names.push(name);
         let octets = from_utf16(&octets).map_or(octets, String::into_bytes);
-        // The mark that Windows editors put in front of UTF-8.
+        // Strip the UTF-8 byte order mark that Windows editors add.
         let octets = octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&octets);
         let line_end = if octets.contains(&b'\n') { b'\n' } else { b'\r' };
         let lines = octets.split(|octet| *octet == line_end).enumerate();
@@ -189,7 +190,7 @@ fn line(file: usize, number: usize, octets: &[u8]) -> SourceLine {
     let octets = octets.trim_ascii_end();
     let (text, is_latin1) = match str::from_utf8(octets) {
         Ok(text) => (text.to_owned(), false),
-        // Latin-1 has the first 256 code points of Unicode in their order.
+        // Each Latin-1 byte equals its Unicode code point.
         Err(_) => (octets.iter().map(|octet| char::from(*octet)).collect(), true),
     };
     SourceLine {

@@ -54,14 +54,14 @@ fn notes(imported: &Imported) -> Vec<String> {
     all.filter(has_line).collect()
 }
 
-/// Checks that one of the notes at the top contains this.
+/// Asserts that one of the warnings at the top of the new file contains `text`.
 #[track_caller]
 fn expect_warning(imported: &Imported, text: &str) {
     let warnings = imported.notes.texts(Kind::Change).join("\n");
     assert!(warnings.contains(text), "{text} is not in:\n{warnings}");
 }
 
-/// Compares with the file beside the sample.
+/// Compares the output with the expected file in the samples directory.
 fn expect_written(imported: &Imported, file: &str) {
     let path = samples().join(file);
     if std::env::var_os("HOLDFAST_TEST_WRITE").is_some() {
@@ -135,7 +135,7 @@ fn what_only_the_user_knows_is_to_be_filled_in() {
     );
 }
 
-/// Of a file that names no others.
+/// Imports a single file, with no other files available.
 fn made(format: Format, text: &str) -> Imported {
     let name = "old.conf";
     import(
@@ -211,7 +211,7 @@ fn several_addresses_of_l2tpns() {
     }
 }
 
-/// Of a file with users too.
+/// Imports an accel-ppp configuration with `users` as its `chap-secrets`.
 fn made_with_users(text: &str, users: &str) -> Imported {
     let first =
         format!("[modules]\nl2tp\nchap-secrets\nshaper\nippool\n[ip-pool]\n10.0.0.0/24,name=homes\n{text}");
@@ -283,7 +283,7 @@ fn a_gateway_of_accel_ppp_without_a_pool_is_listed() {
             "{notes:?}"
         );
     }
-    // What the note says is true.
+    // Verify that the advice in the note works.
     let with = |prefix: &str| {
         let pool = format!("[[pool]]\nname = \"p\"\ngateway = \"10.255.255.1\"\nprefixes = [\"{prefix}\"]\n");
         let lac = "[[lac]]\nname = \"a\"\nhost_name = \"*\"\n[[user]]\nname = \"u\"\npassword = \"p\"\n";
@@ -342,7 +342,8 @@ fn found(name: &str, text: &str) -> Found {
     }
 }
 
-/// It is free of mistakes, or says what is missing; and nothing of it gets out of a comment.
+/// Asserts that the output is valid or that its errors are reported, and that no input text breaks out of a
+/// comment.
 fn expect_sound(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
     let found = |octets: &[u8]| Found {
         name: "f".into(),
@@ -353,7 +354,7 @@ fn expect_sound(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestC
     };
     let result = Config::parse_to_check(Path::new("n"), &imported.text);
     prop_assert_eq!(result.is_ok(), imported.missing.is_empty(), "{}", imported.text);
-    // What is no TOML at all is a mistake without a key.
+    // A TOML syntax error would have an empty key.
     prop_assert!(
         imported.missing.iter().all(|mistake| !mistake.key.is_empty()),
         "{}",
@@ -362,7 +363,7 @@ fn expect_sound(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestC
     Ok(())
 }
 
-/// Lines of a sample with some of them changed, doubled or cut.
+/// Generates files from a sample's lines, some of which are corrupted, repeated or omitted.
 fn altered(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     let text = fs::read_to_string(samples().join(file)).expect("it is there");
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -387,7 +388,7 @@ proptest! {
     fn any_octets_are_borne(first: Vec<u8>, others: Vec<u8>) {
         expect_sound(Format::L2tpns, &first, &others)?;
         expect_sound(Format::AccelPpp, &first, &others)?;
-        // With a beginning that makes the rest count.
+        // Prepend a valid start, so that the file is not rejected as the wrong format.
         expect_sound(Format::L2tpns, &[b"set debug 1\n", &first[..]].concat(), &others)?;
         expect_sound(Format::AccelPpp, &[b"[modules]\nchap-secrets\n[ip-pool]\n", &first[..]].concat(), &others)?;
     }

@@ -9,9 +9,10 @@ use super::source::Origin;
 use super::write;
 use crate::config::{Config, LoadError, Mistake};
 
-/// A value that is wrong by itself hides what is wrong of it beside others, so a few rounds are needed; no draft needs so many.
+/// The maximum number of validation rounds. An invalid value hides errors between values, so several rounds
+/// are needed, but never this many.
 const ROUNDS: usize = 16;
-/// Without one of these a table of a list says nothing.
+/// If one of these keys is rejected, its whole table is removed.
 const NEEDED: [&str; 7] = [
     "name",
     "password",
@@ -22,8 +23,8 @@ const NEEDED: [&str; 7] = [
     "unit",
 ];
 
-/// Keys of accel-ppp's users that may hold a piece of a password (see `accel_ppp::secrets`), with what is said in place of a reason that
-/// shows the value.
+/// Keys of accel-ppp's users that may hold part of a password (see `accel_ppp::secrets`). Each has a message
+/// that replaces the validation error, which would show the value.
 const UNSHOWN: [(&str, &str); 3] = [
     (
         "address",
@@ -45,15 +46,16 @@ struct KeyPath {
     element: Option<usize>,
 }
 
-/// What was taken out for one mistake.
+/// What was removed from the draft for one error.
 enum Taken {
-    /// All of the table.
+    /// The whole table.
     Table(Origin),
-    /// Values of it.
+    /// Some values of the table.
     Values(Vec<Origin>),
 }
 
-/// Returns what only the user can fill in.
+/// Removes the imported values that fail validation. Returns the remaining errors, which only the user can
+/// fix.
 pub fn remove_rejected(draft: &mut Draft, format: Format, names: &[String], target: &Path) -> Vec<Mistake> {
     let mut rounds = 0;
     loop {
@@ -86,7 +88,8 @@ fn without_value(mut mistake: Mistake) -> Mistake {
     mistake
 }
 
-/// Takes out what the mistakes are about, where it came from the old file. `false`: nothing of that is left.
+/// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
+/// removed.
 fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
     let key_paths: BTreeMap<KeyPath, &str> = mistakes
         .iter()
@@ -97,7 +100,7 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
         tables.entry(table.section).or_default().push(index);
     }
     let (mut gone, mut left) = (BTreeSet::new(), Vec::new());
-    // From the back, so that the indices of a list stay right.
+    // Iterate backwards, so that a removal does not shift the remaining list indices.
     for (key_path, why) in key_paths.into_iter().rev() {
         let index = tables
             .get(key_path.section.as_str())
@@ -116,7 +119,7 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
         };
         let is_there = !gone.contains(&index);
         left.extend(origins.into_iter().map(|origin| {
-            // The rest of what the line says stays.
+            // Name the key if the rest of the source line is still imported.
             let part = key_path
                 .key
                 .as_ref()
@@ -167,7 +170,8 @@ fn take_from(table: &mut DraftTable, key_path: &KeyPath) -> Taken {
     Taken::Values(origins)
 }
 
-/// Reads `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]`, `lac[1]`. `None`: the whole section is missing.
+/// Parses an error's key, such as `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]` or `lac[1]`. Returns
+/// `None` if the error is about a missing section.
 fn key_path(path: &str) -> Option<KeyPath> {
     let indexed = |part: &str| match part.split_once('[') {
         None => Some((part.to_owned(), None)),

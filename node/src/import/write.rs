@@ -6,10 +6,10 @@ use super::Format;
 use super::draft::{Draft, DraftTable, Entry, Item, SECTIONS, Setting};
 use super::notes::{self, Kind, plain};
 
-/// Values of a list that share a line.
+/// A list with at most this many values is written on one line.
 const SHORT_LIST: usize = 3;
 
-/// What stands above the first table of a section.
+/// The comment above the first table of each section.
 const ABOUT: [(&str, &str); 17] = [
     (
         "node",
@@ -60,7 +60,7 @@ const ABOUT: [(&str, &str); 17] = [
     ("user", "Local subscriber accounts."),
 ];
 
-/// The whole file. `names` of the old files by their index.
+/// Renders the whole file. `names` holds the names of the old files, by file index.
 pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
     let mut text = format!(
         "# Holdfast, an L2TP Network Server. Imported from {} ({}). The comment after a value names its \
@@ -73,7 +73,7 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
     let heading = format!("Read this first. These things differ from {}:", format.program());
     write_notes(&mut text, &heading, Kind::Change, draft, names);
     for (section, is_list) in SECTIONS {
-        // Of a list even an empty table says that something is missing.
+        // Keep an empty table in an array of tables, because it shows that something must be filled in.
         let tables = draft
             .all(section)
             .filter(|table| is_list || !table.entries.is_empty());
@@ -138,7 +138,7 @@ fn write_entry(text: &mut String, entry: &Entry, names: &[String]) {
     .expect("a string takes all");
 }
 
-/// ` # line 7`, or ` # ip_pool:7` for another file than the first.
+/// Formats the source comment of a value: ` # line 7` for the main file, or ` # ip_pool:7` for another file.
 fn origins(items: &[Item], names: &[String]) -> String {
     let mut places: Vec<String> = items
         .iter()
@@ -155,7 +155,7 @@ fn origins(items: &[Item], names: &[String]) -> String {
     format!(" # {}", places.join(", "))
 }
 
-/// Each line of it behind a `#`.
+/// Appends a comment, with `#` before each line.
 fn comment(text: &mut String, comment: Option<&str>) {
     for line in comment.into_iter().flat_map(str::lines) {
         writeln!(text, "# {}", line.replace(char::is_control, "?")).expect("a string takes all");

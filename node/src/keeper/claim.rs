@@ -1,5 +1,5 @@
-//! A starting daemon's side of the handover: asks the keeper what the previous daemon left, and either adopts it or
-//! ends its forwarding.
+//! Takes over from the keeper at start-up: fetches the file descriptors that the previous daemon left, and
+//! either adopts them or stops their forwarding.
 
 use std::fs::File;
 use std::io;
@@ -15,29 +15,31 @@ use crate::io::tun::{self, LeftTun};
 
 const LOG_TARGET: &str = "holdfast::keeper::claim";
 
-/// Processes in a row that may die before they have taken over; the next one begins afresh.
+/// The number of consecutive daemons that may die before completing the handover. The next daemon then starts
+/// from scratch.
 const PROCESSES_MAX: usize = 16;
 
-/// To be placed before the data folder is locked: a keeper lets go when somebody takes that without a word.
+/// A starting daemon's connection to the keeper. Open it before locking the data directory: the keeper
+/// releases its descriptors if a process that is not connected takes that lock.
 #[derive(Debug, Default)]
 pub struct Call(Option<KeeperConnection>);
 
-/// What there is to go on with.
+/// The resources that this daemon adopts from the previous one.
 #[derive(Debug, Default)]
 pub struct Claim {
-    /// Of a node that is alone.
+    /// The TUN interface. Only a standalone node leaves one.
     pub tun: Option<LeftTun>,
-    /// Those at which LACs reach us.
+    /// The L2TP sockets.
     pub sockets: Vec<File>,
-    /// For the fast path.
+    /// The XDP hooks and state for the fast path.
     pub succession: Succession,
     pub(super) connection: Option<KeeperConnection>,
-    /// Leases and counters of earlier processes whose program still forwards.
+    /// The leases and counters of earlier daemons whose XDP program is still forwarding.
     pub(super) earlier: Kept,
 }
 
 impl Call {
-    /// To the keeper, if there is one.
+    /// Connects to the keeper, if one is running.
     pub fn place() -> Self {
         let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
             if error.kind() != io::ErrorKind::ConnectionRefused {
@@ -47,7 +49,9 @@ impl Call {
         Self(connection.ok())
     }
 
-    /// For whoever has the data folder now, before other members hear how far his table is. `lingers`: he has a use for a keeper.
+    /// Fetches the previous daemon's resources. Call it after locking the data directory, and before this
+    /// node reports its table's progress to other members. `lingers` is true if this daemon uses the keeper,
+    /// and `is_alone` if it is standalone.
     pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> Claim {
         let claimed = self
             .0
@@ -74,7 +78,7 @@ impl Claim {
         self.succession.hooks = given_up.succession.hooks;
         if let Some(connection) = given_up.connection {
             close(&given_up.earlier);
-            // A keeper that misses the request finds the lease ended.
+            // If the request is lost, the keeper still sees that the lease has ended.
             let _ = connection.end();
         }
     }
@@ -95,7 +99,8 @@ fn claim(
     let before: Option<NetworkSetup> = serde_json::from_str(&kept::text_of(before)?).ok();
     let now = NetworkSetup::of(config);
     let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
-    // Links alone are held indefinitely, and would keep this node from the keeper and from the NICs.
+    // If the keeper holds only XDP hooks, it holds them indefinitely, which would block this node from using
+    // the keeper and the NICs.
     let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
     let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
@@ -136,7 +141,8 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
     };
     kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BEFORE, SUMS]);
     if !succession.is_at_work {
-        // Other members give away what this one says it has seen released, and those maps see nothing any more.
+        // The old maps are no longer updated, so stop their forwarding now: the cluster reassigns an address
+        // once this node reports that it has applied its release.
         close(&std::mem::take(&mut kept));
     }
     let routes = before.routes;
@@ -149,7 +155,7 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
     })
 }
 
-/// [`Kept::close`], for the daemon.
+/// Calls [`Kept::close`], logs any error, and disposes of the old lookup maps.
 pub(super) fn close(earlier: &Kept) {
     if let Err(error) = earlier.close() {
         tracing::warn!(

@@ -18,7 +18,7 @@ use socket2::Socket;
 use super::kept::Kept;
 use crate::io::local::{self, Search};
 
-/// There is one keeper a network namespace.
+/// The keeper's socket name. There is one keeper per network namespace.
 pub const NAME: &str = "holdfast-keeper";
 
 pub const SHOW: &str = "show";
@@ -28,21 +28,22 @@ pub const DONE: &str = "done";
 pub const ATTENDED: &str = "attended";
 pub const TAKEN: &str = "taken";
 
-/// The user of the package's units.
+/// The user that the packaged systemd units run as.
 const SERVICE_USER: &str = "holdfast";
 
 /// How long a request and its whole answer may take: a keeper may be writing counters to disk.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Descriptors in one request or answer. A node has one for each shard and listen address, one for each NIC, and a few more.
+/// The maximum number of descriptors in one request or reply. A node has one for each shard and listen
+/// address, one for each NIC, and a few more.
 const DESCRIPTORS_MAX: usize = 16_384;
 
 /// Either end of a connection between a daemon and the keeper.
 #[derive(Debug)]
 pub struct KeeperConnection {
     socket: Socket,
-    /// Descriptors that have come, while their word has not.
+    /// The descriptors received so far, until the keyword completes the message.
     arrived: Kept,
-    /// Whether the other end has said a word.
+    /// Whether the peer has sent a complete request or reply.
     pub has_spoken: bool,
     /// See [`TIMEOUT`].
     pub timeout: Duration,
@@ -92,7 +93,8 @@ impl KeeperConnection {
         })
     }
 
-    /// Another user must not get our descriptors, which give access to subscribers' packets, and we must not use that user's.
+    /// Fails unless the peer runs as root or as this user. Our descriptors give access to subscribers'
+    /// packets, so another user must not get them, and we must not use that user's descriptors.
     pub fn check_user(&self) -> io::Result<()> {
         match local::peer(&self.socket)? {
             (uid, _) if local::is_ours(uid) => Ok(()),
@@ -112,7 +114,8 @@ impl KeeperConnection {
         Ok(())
     }
 
-    /// Takes one message, which [`Self::has_news`] has announced. `None`: the word is yet to come.
+    /// Receives one message, and blocks unless [`Self::has_news`] is true. Returns the keyword and its
+    /// descriptors, or `None` if the keyword has not arrived yet.
     pub fn hear(&mut self) -> io::Result<Option<(String, Kept)>> {
         let (words, descriptor) = local::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
@@ -140,12 +143,12 @@ impl KeeperConnection {
         }
     }
 
-    /// Has the keeper end forwarding.
+    /// Asks the keeper to stop forwarding.
     pub fn end(mut self) -> io::Result<()> {
         self.ask(END, &Kept::default()).map(drop)
     }
 
-    /// Whether [`Self::hear`] would not wait: a message has come, or the other end is gone.
+    /// Returns whether [`Self::hear`] would not block: a message has arrived, or the peer has disconnected.
     pub fn has_news(&self) -> bool {
         poll(
             &mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)],
@@ -154,7 +157,8 @@ impl KeeperConnection {
     }
 }
 
-/// At least a millisecond, because a socket timeout of zero means no timeout.
+/// Returns the time until `deadline`. Less than a millisecond is a timeout error, because a socket timeout of
+/// zero would mean no timeout.
 fn time_left(deadline: Instant) -> io::Result<Duration> {
     let left = deadline.saturating_duration_since(Instant::now());
     match left.as_millis() {

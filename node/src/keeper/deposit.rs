@@ -1,5 +1,6 @@
-//! The running daemon's side of the handover. While the fast path forwards on any NIC, the daemon gives the keeper all
-//! file descriptors that forwarding needs. Otherwise it gives only the XDP hooks whose closing would reset a link.
+//! Deposits the running daemon's file descriptors with the keeper. While the fast path forwards on any NIC,
+//! the daemon sends all descriptors that forwarding needs. Otherwise it sends only the XDP hooks whose
+//! closing would reset a link.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -24,43 +25,45 @@ use crate::traffic::figures::{FILE, KEPT_FILE};
 
 const LOG_TARGET: &str = "holdfast::keeper::deposit";
 
-/// How often is looked whether the keeper lives and has all.
+/// How often to check that the keeper is alive and holds the current descriptors.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long after a failure it is tried again.
+/// The delay before a failed deposit is retried.
 const RETRY: Duration = Duration::from_secs(2);
-/// Sessions that have ended keep their accounts until their Stops have their traffic.
+/// The capacity of the counter ledger. It exceeds the session limit, because an ended session keeps its entry
+/// until its accounting Stop has the totals.
 const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
 
-/// What becomes of packets when this process ends now.
+/// What happens to forwarding if this process exits now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Prospect {
-    /// The kernel forwards none by itself.
+    /// The fast path is not forwarding.
     #[default]
     Idle,
-    /// It goes on for so long.
+    /// The fast path keeps forwarding for this long.
     GoesOn(Duration),
-    /// Why it does not.
+    /// The fast path stops, for this reason.
     Ends(String),
 }
 
-/// What this process has to leave, besides its fast path.
+/// The descriptors that this process deposits, apart from those of its fast path.
 #[derive(Debug)]
 pub struct Own {
-    /// Where sessions are to count.
+    /// The shared memory that holds the sessions' traffic counters.
     pub ledger: Arc<Ledger>,
-    /// Tells this process from others.
+    /// A random ID that distinguishes this process's descriptors from those of earlier processes.
     number: u64,
     always: Kept,
     /// The marker [`HOLD`].
     hold: Kept,
-    /// For deposits made while no NIC is open, which an older keeper would release when the real lease expires.
+    /// A lease that never expires, for deposits made while no NIC is forwarding. An older keeper would
+    /// release such a deposit when the real lease expires.
     endless_lease: Kept,
     tun: Arc<File>,
     folder: PathBuf,
     linger: Duration,
 }
 
-/// See the module.
+/// Keeps the keeper's copy of the descriptors up to date, from a background thread.
 #[derive(Debug)]
 pub struct Deposit {
     dataplane: Arc<Dataplane>,
@@ -72,19 +75,21 @@ pub struct Deposit {
 #[derive(Debug)]
 struct State {
     own: Own,
-    /// What was counted before this process, and by whom while that goes on.
+    /// The counter files from before this process, and the ledgers and leases of earlier processes that are
+    /// still forwarding.
     earlier: Kept,
     connection: Option<KeeperConnection>,
-    /// What the keeper at its other end has of us.
+    /// The descriptors that the connected keeper currently holds.
     given: Kept,
     retry_at: Duration,
 }
 
 impl Own {
-    /// To be made before the packet threads get sockets and TUN.
+    /// Creates the ledger and duplicates the descriptors. Call it before the sockets and the TUN are passed
+    /// to the packet threads.
     ///
     /// # Errors
-    /// No descriptors or no memory.
+    /// The process is out of file descriptors or memory.
     pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
         let (number, folder) = (rand::random(), config.node.data_dir.clone());
         let shape = Shape {
@@ -116,7 +121,8 @@ impl Own {
         })
     }
 
-    /// The files of counters, while they have nothing of this process yet. One that cannot be read counts as empty, as for the checkpoint.
+    /// Copies the counter files, which must not contain this process's traffic yet. An unreadable file is
+    /// treated as empty, as in the checkpoint.
     fn counted_before(&self) -> io::Result<Kept> {
         let mut kept = Kept::default();
         for name in [FILE, KEPT_FILE] {
@@ -142,10 +148,11 @@ impl Own {
 }
 
 impl Deposit {
-    /// Once the sessions of the table have their accounts, and before their counters are first written.
+    /// Starts the background thread. Call it after the table's sessions have their ledger entries, and before
+    /// their counters are first written.
     ///
     /// # Errors
-    /// No thread, no descriptors or no memory.
+    /// The process is out of threads, file descriptors or memory.
     pub fn start(own: Own, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
         let state = State {
             earlier: match claim.earlier.is_empty() {
@@ -173,18 +180,19 @@ impl Deposit {
         Ok(deposit)
     }
 
-    /// Where the program of the process before still forwards: puts ours in its place, and what it has counted into the data folder. For when the
-    /// table is whole and nothing has changed it yet, so that both programs know the same sessions. Blocks.
+    /// If the previous process's XDP program is still forwarding, replaces it with ours and saves its
+    /// counters to the data directory. Call it when the table is fully loaded and still unchanged, so that
+    /// both programs have the same sessions. Blocks.
     ///
     /// # Errors
-    /// No descriptors or no memory.
+    /// The process is out of file descriptors or memory.
     pub fn take_over(&self) -> io::Result<()> {
         if !self.state().as_ref().is_some_and(State::is_taking_over) {
             return Ok(());
         }
         if let Some(fast) = self.dataplane.fast() {
             fast.wait_until_loaded();
-            // The keeper has our counters before they count.
+            // Give the keeper our counters before they start counting.
             self.look();
             fast.take_over();
         }
@@ -197,12 +205,13 @@ impl Deposit {
         Ok(())
     }
 
-    /// As it was at the last look.
+    /// Returns what would happen to forwarding if this process exited, as of the last poll.
     pub fn prospect(&self) -> Prospect {
         Prospect::clone(&self.prospect.load())
     }
 
-    /// Whether the node could go on serving without this process: it is alone, and the keeper has all.
+    /// Returns whether the node would keep forwarding without this process: it is standalone, and the keeper
+    /// holds all descriptors.
     pub fn stands_in(&self) -> bool {
         matches!(self.prospect(), Prospect::GoesOn(_)) && self.dataplane.forwards_for_ever()
     }
@@ -216,7 +225,7 @@ impl Deposit {
             return;
         };
         let mut links = state.with_hooks(&self.dataplane).links();
-        // A keeper that misses the request finds the lease ended.
+        // If the request is lost, the keeper still sees that the lease has ended.
         let _ = state
             .connection
             .as_mut()
@@ -273,7 +282,8 @@ impl State {
         kept
     }
 
-    /// What the keeper must hold. If the kernel forwards nothing, the sockets and the TUN go with this process.
+    /// Returns the descriptors that the keeper must hold. If the fast path is not forwarding, the sockets and
+    /// the TUN are omitted, so they close with this process.
     fn wanted(&self, dataplane: &Dataplane) -> Kept {
         let Some(fast) = dataplane.fast() else {
             return Kept::default();
@@ -288,7 +298,7 @@ impl State {
             if kept.links().is_empty() {
                 return Kept::default();
             }
-            // The lease and the counters stay, because a NIC may open before the next deposit.
+            // Keep the lease and the counters, because a NIC may start forwarding before the next deposit.
             kept.0.retain(|(label, _)| label != SOCKET);
             kept.0.extend_from_slice(&self.own.endless_lease.0);
             return kept;
@@ -302,7 +312,7 @@ impl State {
 
     fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
         let given = std::mem::take(&mut self.given);
-        // A keeper says nothing unasked, so news is its end.
+        // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
         let connection = self.connection.take().filter(|connection| !connection.has_news());
         if wanted.is_empty() {
             connection

@@ -16,31 +16,34 @@ use crate::io::fast::{Hook, wait_for_packets};
 use crate::io::memory::{self, Mapping};
 use crate::traffic::{Totals, figures};
 
-/// The lock of the data folder, not locked: it tells whose all this is.
+/// The data directory's lock file, opened but not locked. It identifies the node that the descriptors belong
+/// to.
 pub const LOCK: &str = "lock";
-/// A [`super::network_setup::NetworkSetup`].
+/// A [`super::network_setup::NetworkSetup`] as JSON.
 pub const PLACE: &str = "place";
-/// In the order of their groups.
+/// An L2TP socket. The sockets keep the order of their `SO_REUSEPORT` groups.
 pub const SOCKET: &str = "socket";
-/// Of a node that is alone.
+/// The TUN interface of a standalone node.
 pub const TUN: &str = "tun";
-/// With the index of the card, and whether it is open.
+/// An XDP hook. The label also has the NIC's interface index, and whether the hook is forwarding.
 pub const HOOK: &str = "hook";
 /// Marks that the hooks must outlive the lease, because closing them would reset links. Older keepers ignore it.
 pub const HOLD: &str = "hold";
-/// One of each process whose program may still forward.
+/// The forwarding lease. There is one for each process whose XDP program may still be forwarding.
 pub const LEASE: &str = "lease";
-/// Both with the number of their process.
+/// The traffic counters in shared memory, and the fast path's map of session slots. Both labels also have the
+/// ID of their process.
 pub const LEDGER: &str = "ledger";
 pub const SLOTS: &str = "slots";
 /// A map in which the program looks up sessions. The next process [disposes](crate::io::fast::dispose_of) of it.
 pub const LOOKUP: &str = "lookup";
-/// The files of counters as they were before the first of those processes counted, the checkpoint first.
+/// A copy of a counter file from before the first of these processes started counting. The checkpoint comes
+/// first.
 pub const BEFORE: &str = "before";
-/// The file that gets the sums in the end.
+/// The file to which the counter totals are written when forwarding ends.
 pub const SUMS: &str = "sums";
 
-/// See the module.
+/// A list of labelled file descriptors.
 #[derive(Clone, Debug, Default)]
 pub struct Kept(pub Vec<(String, Arc<File>)>);
 
@@ -49,7 +52,7 @@ impl Kept {
         self.0.push((label.into(), descriptor.into()));
     }
 
-    /// As a file in memory.
+    /// Adds `text` as an in-memory file.
     pub fn add_text(&mut self, kind: &str, text: &[u8]) -> io::Result<()> {
         let mut file = memory::file(kind)?;
         file.write_all(text)?;
@@ -66,7 +69,8 @@ impl Kept {
         self.add_text(LEASE, &u64::MAX.to_ne_bytes())
     }
 
-    /// What has to stay after forwarding has ended, so that no link is reset. Empty if there is no such link.
+    /// Returns the descriptors that must stay open after forwarding has ended, so that no NIC's link is
+    /// reset. Empty if no link would be reset.
     pub fn links(&self) -> Self {
         let mut links = self.clone();
         links.retain(if self.one(HOLD).is_some() {
@@ -77,7 +81,7 @@ impl Kept {
         links
     }
 
-    /// Whether it has everything that forwarding needs, and not only links.
+    /// Returns whether the set has everything that forwarding needs, and not only XDP hooks.
     pub fn forwards(&self) -> bool {
         self.one(SOCKET).is_some()
     }
@@ -86,13 +90,13 @@ impl Kept {
         self.0.is_empty()
     }
 
-    /// Whether these are the very same descriptors.
+    /// Returns whether both sets hold the same descriptors with the same labels.
     pub fn is(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(&other.0);
         self.0.len() == other.0.len() && pairs.all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
     }
 
-    /// Those of a kind, each with the rest of its label.
+    /// Returns the descriptors of one kind, each with the rest of its label.
     pub fn all(&self, kind: &'static str) -> impl Iterator<Item = (&str, &Arc<File>)> {
         let all = self.0.iter().map(|(label, file)| (split(label), file));
         all.filter_map(move |((first, rest), file)| (first == kind).then_some((rest, file)))
@@ -102,7 +106,7 @@ impl Kept {
         self.all(kind).next().map(|(_, file)| &**file)
     }
 
-    /// Closes all but those of these kinds.
+    /// Keeps only the descriptors of these kinds.
     pub fn retain(&mut self, kinds: &[&str]) {
         self.0.retain(|(label, _)| kinds.contains(&split(label).0));
     }
@@ -119,28 +123,30 @@ impl Kept {
         self.all(HOOK).filter_map(hook).collect()
     }
 
-    /// Whether it belongs to the data folder with this lock.
+    /// Returns whether the set belongs to the data directory with this lock file.
     pub fn is_of(&self, lock: &File) -> bool {
         let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
         self.one(LOCK).and_then(identity) == identity(lock)
     }
 
-    /// When the data folder was last taken: whoever does writes to its lock. `None`: it was removed.
+    /// Returns when the data directory was last locked, or `None` if it was removed. A process that takes the
+    /// lock also writes to the lock file.
     pub fn taken_at(&self) -> Option<SystemTime> {
         let lock = self.one(LOCK)?.metadata().ok()?;
         lock.modified().ok().filter(|_| lock.nlink() > 0)
     }
 
-    /// Until when the kernel forwards, since boot.
+    /// Returns when the last forwarding lease expires, as time since boot.
     pub fn lease(&self) -> Duration {
         let ends = self.leases().map(|lease| lease[0].0[0].load(Relaxed));
         Duration::from_nanos(ends.max().unwrap_or(0))
     }
 
-    /// Nothing is forwarded by these programs any more, and all that was counted is on disk. Doing it twice does no harm: the file has totals.
+    /// Stops these XDP programs from forwarding, and writes their counters to disk. This is idempotent,
+    /// because the file holds totals.
     ///
     /// # Errors
-    /// Of the counters; forwarding has ended all the same.
+    /// The counters could not be saved. Forwarding has still stopped.
     pub fn close(&self) -> io::Result<()> {
         self.leases().for_each(|lease| lease[0].0[0].store(0, Relaxed));
         wait_for_packets();
@@ -155,7 +161,8 @@ impl Kept {
         self.all(LEASE).filter_map(|(_, map)| Mapping::of(map, 1).ok())
     }
 
-    /// By accounting id, of the sessions that the checkpoint or a ledger knows: so those that are accounted for drop out.
+    /// Returns the traffic totals by Acct-Session-Id. Only sessions in the checkpoint or in a ledger are
+    /// included, so sessions whose accounting is complete drop out.
     fn sums(&self) -> io::Result<HashMap<String, Totals>> {
         let parse = |file: &File| text_of(file).map(|text| figures::salvage(&text).0);
         let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
@@ -196,7 +203,7 @@ impl Kept {
     }
 }
 
-/// From its beginning, wherever other processes have left its offset.
+/// Reads the whole file from the start, regardless of the file offset, which is shared with other processes.
 pub fn text_of(file: &File) -> io::Result<String> {
     let mut octets = vec![0; file.metadata()?.len() as usize];
     file.read_exact_at(&mut octets, 0)?;

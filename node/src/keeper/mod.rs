@@ -1,9 +1,9 @@
 //! Keeps the fast path forwarding while no daemon runs.
 //!
-//! The kernel detaches an XDP program, removes a TUN interface and closes a port when the last file descriptor for it
-//! is closed. A small process, the keeper, therefore holds a copy of each descriptor until the next daemon starts or
-//! the fast path's lease expires. Hooks whose closing would reset a link stay with the keeper even after that. The
-//! keeper handles no packets.
+//! The kernel detaches an XDP program, removes a TUN interface and closes a port when the last file
+//! descriptor for it is closed. A small process, the keeper, therefore holds a copy of each descriptor until
+//! the next daemon starts or the fast path's lease expires. XDP hooks whose closing would reset a NIC's link
+//! stay with the keeper even after that. The keeper handles no packets.
 //!
 //! ```text
 //!   daemon: deposit --hooks, sockets, TUN, counters--> keeper: process --the same--> next daemon: claim
@@ -12,8 +12,8 @@
 //!                               writes the counters to the data directory, and closes the descriptors
 //! ```
 //!
-//! `kept` labels the descriptors, `connection` transfers them, and `network_setup` checks whether they fit a
-//! configuration. `docs/design/keeper.md` explains the design.
+//! `descriptors` labels the file descriptors, `connection` transfers them, and `network_setup` checks whether
+//! they fit a configuration. `docs/design/keeper.md` explains the design.
 
 mod claim;
 mod connection;

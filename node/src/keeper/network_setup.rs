@@ -15,9 +15,9 @@ pub struct NetworkSetup {
     tun: String,
     address: Ipv4Addr,
     offload: bool,
-    /// The addresses, and the table by which BIRD is told.
+    /// The anycast addresses, and the kernel routing table through which routes are passed to BIRD.
     anycast: Option<(Vec<IpAddr>, u32)>,
-    /// Of the pools.
+    /// The routes of the pools.
     pub routes: Vec<IpNet>,
 }
 
@@ -34,7 +34,7 @@ impl NetworkSetup {
         }
     }
 
-    /// What cannot be changed under way and has.
+    /// Describes the first changed setting that prevents `next` from adopting this setup, if any.
     pub fn change_to(&self, next: &Self) -> Option<&'static str> {
         let changes = [
             (self.listen != next.listen, "[node] listen has changed"),
@@ -51,7 +51,7 @@ impl NetworkSetup {
             .find_map(|(is_so, what)| is_so.then_some(what))
     }
 
-    /// Whether another node cannot start while this is kept.
+    /// Returns whether this setup uses a TUN name or a port that `other` needs.
     pub fn is_in_way_of(&self, other: &Self) -> bool {
         let collide = |a: &SocketAddr, b: &SocketAddr| {
             a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
@@ -65,7 +65,7 @@ impl NetworkSetup {
 mod tests {
     use super::*;
 
-    /// As the first release with a keeper wrote it.
+    /// The JSON that the first release with a keeper wrote.
     const STORED: &str = r#"{"listen":["192.0.2.1:1701"],"tun":"lns0","address":"100.64.0.1","offload":true,
         "anycast":[["192.0.2.9"],200],"routes":["100.64.0.0/16"]}"#;
 

@@ -20,22 +20,22 @@ use crate::anycast::parent::CHILD_OPTION;
 use crate::io::helper::{self, say};
 use crate::io::{clock, local, service_manager};
 
-/// What `ps` shows. `pkill holdfast` is meant for the node.
+/// The process name. It does not contain "holdfast", so that `pkill holdfast` stops only the daemon.
 const TITLE: &std::ffi::CStr = c"lns-keeper";
-/// Processes that may be connected: the node, and some that ask.
+/// The maximum number of connections: the daemon, and a few commands.
 const CONNECTIONS_MAX: usize = 16;
-/// How often lease and data folder are looked at while no node is there.
+/// How often the lease and the data directory are checked while no daemon is connected.
 const LOOK_MS: u8 = 20;
-/// How long a keeper that a node has started waits to hear of it.
+/// How long a keeper that a daemon has spawned waits for that daemon to connect.
 const FIRST_WORD: Duration = Duration::from_secs(10);
 const LINKS_STAY: &str = "the XDP program stays attached without forwarding, so that the next start resets no link; \
                           \"holdfast keeper --end\" detaches it";
 
-/// Until SIGTERM or SIGINT. `is_spawned`: in the background, and only for as long as there is something to keep. To be called before any thread
-/// is started.
+/// Runs the keeper until SIGTERM or SIGINT. With `is_spawned`, it runs in the background and exits when it
+/// has nothing to hold. Call it before any thread is started.
 ///
 /// # Errors
-/// `AddrInUse` when there is one already.
+/// `AddrInUse` if a keeper is already running.
 pub fn run(is_spawned: bool) -> io::Result<()> {
     let mut keeper = Keeper::listen(NAME)?;
     prctl::set_name(TITLE)?;
@@ -45,7 +45,7 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
     if is_spawned {
-        // Out of the node's process group, and no child of it.
+        // Detach from the daemon: leave its process group, and stop being its child.
         nix::unistd::daemon(false, false)?;
         keeper.idle_until = Some(clock::since_boot() + FIRST_WORD);
     }
@@ -54,10 +54,10 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
     keeper.serve(signals.as_fd())
 }
 
-/// Ends forwarding for a node that is gone; whether there was any.
+/// Stops the forwarding that an exited daemon has left. Returns whether the keeper held anything.
 ///
 /// # Errors
-/// The node runs, or the keeper does not answer.
+/// The daemon is running, or the keeper does not reply.
 pub fn end() -> io::Result<bool> {
     let mut connection = match KeeperConnection::connect_to_end(NAME) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
@@ -70,7 +70,8 @@ pub fn end() -> io::Result<bool> {
     connection.end().map(|()| !kept.is_empty())
 }
 
-/// Starts a keeper, which listens when this returns. Not where it would be killed together with the node.
+/// Starts a keeper, and returns once it is listening. Fails in a container or a systemd service, where the
+/// keeper would be killed together with the daemon.
 pub(super) fn spawn() -> io::Result<()> {
     let is_child = std::env::args_os().any(|argument| argument == CHILD_OPTION);
     let first = if is_child { parent_id() } else { std::process::id() };
@@ -86,7 +87,7 @@ pub(super) fn spawn() -> io::Result<()> {
     command
         .arg0(&*TITLE.to_string_lossy())
         .args(["keeper", "--spawned"]);
-    // Secrets may stand in the environment.
+    // The environment may contain secrets.
     let ended = command.env_clear().stdin(Stdio::null()).output()?;
     match ended.status.success() {
         true => Ok(()),
@@ -98,12 +99,13 @@ pub(super) fn spawn() -> io::Result<()> {
 pub(super) struct Keeper {
     listener: Socket,
     connections: Vec<KeeperConnection>,
-    /// By [`CONNECTIONS_MAX`], since it began.
+    /// The total number of connections refused because of [`CONNECTIONS_MAX`].
     turned_away: usize,
     kept: Kept,
-    /// [`Kept::taken_at`] by the last node that has told us.
+    /// The value of [`Kept::taken_at`] at the last request. A change means that another process has locked
+    /// the data directory.
     taken_at: Option<SystemTime>,
-    /// From then on it ends when it has nothing to do; `None`: never.
+    /// After this time, the keeper exits as soon as it is idle. `None` means never.
     idle_until: Option<Duration>,
 }
 
@@ -119,12 +121,12 @@ impl Keeper {
         })
     }
 
-    /// Until there is something to read of `stop`.
+    /// Serves requests until `stop` becomes readable.
     pub(super) fn serve(mut self, stop: BorrowedFd<'_>) -> io::Result<()> {
         loop {
             let is_stopped = self.sleep(stop)?;
             self.hear();
-            // In this order: a node connects before it takes the data folder.
+            // The order matters: a daemon connects before it locks the data directory.
             let taken_at = self.kept.taken_at();
             self.accept();
             if !self.is_attended() {
@@ -145,12 +147,13 @@ impl Keeper {
         }
     }
 
-    /// A process that has only connected is still starting, and may hang there.
+    /// Returns whether a connected process has sent a request. A process that has only connected is still
+    /// starting, and may hang.
     fn is_attended(&self) -> bool {
         self.connections.iter().any(|connection| connection.has_spoken)
     }
 
-    /// Whether it is to stop.
+    /// Waits for socket activity or the poll interval. Returns whether `stop` is readable.
     fn sleep(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
         let all = [stop, self.listener.as_fd()]
             .into_iter()
@@ -180,14 +183,15 @@ impl Keeper {
         }
     }
 
-    /// Oldest first, so that who has died is not taken for alive by who comes after him.
+    /// Handles the oldest connection first, so that a dead daemon is removed before its successor asks
+    /// whether a daemon is running.
     fn hear(&mut self) {
         for _ in 0..self.connections.len() {
             let mut connection = self.connections.remove(0);
             if !connection.has_news() || self.answer(&mut connection).is_ok() {
                 self.connections.push(connection);
             } else if self.connections.is_empty() && !self.kept.is_empty() {
-                // It has died between taking the data folder and asking.
+                // The process died after locking the data directory and before sending a request.
                 if !connection.has_spoken {
                     self.taken_at = self.kept.taken_at();
                 }
@@ -222,7 +226,8 @@ impl Keeper {
         }
     }
 
-    /// The lease has expired.
+    /// Handles the expiry of the lease: releases everything except the XDP hooks whose closing would reset a
+    /// link.
     fn keep_only_links(&mut self) {
         let links = self.kept.links();
         if links.is(&self.kept) {
@@ -240,7 +245,8 @@ impl Keeper {
             return;
         }
         say(format_args!("stopping the fast path: {why}"));
-        // Another program may be about to ask for the port, and the disk takes its time.
+        // Close the sockets first: another program may be about to bind the port, and saving the counters is
+        // slow.
         self.kept.0.retain(|(label, _)| label != SOCKET);
         if let Err(error) = std::mem::take(&mut self.kept).close() {
             say(format_args!(

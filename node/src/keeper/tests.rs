@@ -1,5 +1,5 @@
-//! Tests of a keeper that runs in a thread. In-memory files stand in for the BPF maps, and a pipe shows whether the
-//! keeper still holds its descriptors.
+//! Tests of a keeper that runs in a thread. In-memory files replace the BPF maps, and a pipe shows whether
+//! the keeper still holds its descriptors.
 
 use std::fs::{self, File};
 use std::io::{PipeReader, PipeWriter, pipe};
@@ -18,21 +18,22 @@ use crate::dataplane::ledger::{Ledger, Shape};
 use crate::io::local;
 use crate::io::memory::{self, Mapping};
 
-/// For what is to happen, and for what is not.
+/// How long to wait for an expected event, and how long to check that an event does not happen.
 const PATIENCE_MS: u16 = 30_000;
 const A_WHILE_MS: u16 = 200;
 
 struct Bed {
     name: String,
     folder: TempDir,
-    /// What the keeper was given, but for the pipe.
+    /// The descriptors given to the keeper, except for the pipe.
     kept: Kept,
     witness: PipeReader,
     stop: Option<PipeWriter>,
 }
 
 impl Bed {
-    /// With the connection of its node, of which two processes have counted a packet of 100 octets each.
+    /// Starts a keeper, and also returns the daemon's connection to it. The deposit has the ledgers of two
+    /// processes, each with one packet of 100 bytes.
     fn new() -> (Self, KeeperConnection) {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
         let (keeper, (stopped, stop)) = (Keeper::listen(&name).unwrap(), pipe().unwrap());

@@ -16,10 +16,10 @@ use crate::members::joining::{Step, View};
 const LOG_TARGET: &str = "holdfast::operator::automatic";
 
 const LOOK: Duration = Duration::from_secs(1);
-/// After an order that could not be carried out.
+/// The delay after a membership change has failed.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// To be spawned; ends with its task.
+/// Keeps the membership in line with the configuration. Spawn it as a task.
 pub async fn keep(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     if !shared.config.load().is_automatic() {
@@ -30,7 +30,8 @@ pub async fn keep(shared: Arc<Shared>) {
         sleep(LOOK).await;
         members.forget_removed(&shared.config.load());
         if members.is_removed(shared.config.load().node.id) {
-            // It is in the files again, or still in some.
+            // This node was removed, but may be listed in the configuration files again or still. Ask to
+            // rejoin.
             members.knock();
             continue;
         }

@@ -49,38 +49,38 @@ pub const UNSUPERVISED: &str = "no supervisor was detected that would restart th
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
      have a supervisor";
 
-/// What only the operator is told of, or changes.
+/// The state of this process that only operator requests read or change.
 #[derive(Debug)]
 pub struct Process {
     /// When the process became ready, by the monotonic clock.
     pub started: Duration,
     /// Whether user data is forwarded.
     pub has_tun: bool,
-    /// The TUN device's state in words.
+    /// A description of the TUN device's state.
     pub tun_text: String,
     /// Whether the sockets for L2TPv3 over IP are open.
     pub over_ip: super::OverIp,
-    /// What the packet threads let pass, with its counters.
+    /// The packet filters in use, with their counters.
     pub filters: ArcSwap<Filters>,
     /// Traffic counters as last written.
     pub checkpoint: Arc<Checkpoint>,
-    /// What the keeper has of this process; `None`: nothing is to outlive it.
+    /// The descriptors deposited with the keeper, or `None` if the keeper is not used.
     pub deposit: Option<Arc<Deposit>>,
-    /// What became of calls.
+    /// The history of ended calls.
     pub history: History,
     /// The countdown to the finalization of an upgrade.
     pub finalization: super::finalization::Finalization,
-    /// The exchange of shared networks before that finalization.
+    /// Exchanges shared networks with the other members until the upgrade is finalized.
     pub netmasks: super::netmasks::Exchange,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<Quality>,
-    /// Whether the threads that matter get on.
+    /// Shows whether the critical threads are making progress.
     pub pulses: Arc<Pulses>,
-    /// What the log's volume has left.
+    /// The free space on the Raft log's volume.
     pub space: Arc<DiskSpace>,
-    /// What the last look at the ways to LACs and core found.
+    /// The result of the last reachability check for the LACs and the core.
     pub outlook: Arc<ArcSwap<Outlook>>,
-    /// Something starts this process again when it ends.
+    /// Whether a supervisor restarts this process when it exits.
     pub is_supervised: bool,
     /// Since when each problem has existed.
     pub onsets: conditions::Onsets,
@@ -89,12 +89,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// What keeps this node from serving as it should.
+    /// Returns the problems that prevent this node from serving normally.
     pub fn hindrances(&self, shared: &Shared) -> Vec<Hindrance> {
         self.sources(shared).facts().hindrances()
     }
 
-    /// Where to find out whether this node can serve.
+    /// Returns the inputs for deciding whether this node can serve.
     pub fn sources(&self, shared: &Shared) -> Sources {
         Sources {
             common: shared.common.clone(),
@@ -104,7 +104,7 @@ impl Process {
         }
     }
 
-    /// That nothing starts it again.
+    /// Returns a warning if no supervisor would restart this process.
     pub fn unsupervised(&self) -> Option<String> {
         (!self.is_supervised).then(|| UNSUPERVISED.into())
     }
@@ -113,13 +113,13 @@ impl Process {
 /// How fresh the traffic counters in the reports on sessions are.
 #[derive(Clone, Copy, Debug)]
 enum Counters {
-    /// They are written to disk for each request, unless there are too many sessions for that.
+    /// The counters are checkpointed for each request, unless there are too many sessions for that.
     Exact,
-    /// They may be as old as the last regular checkpoint.
+    /// The counters may be as old as the last regular checkpoint.
     Recent,
 }
 
-/// See the module.
+/// Implements the management requests for this node.
 #[derive(Clone)]
 pub struct NodeBackend {
     pub(super) shared: Arc<Shared>,
@@ -139,7 +139,6 @@ impl std::fmt::Debug for NodeBackend {
 }
 
 impl NodeBackend {
-    /// Answers for this node.
     pub fn new(
         shared: Arc<Shared>,
         process: Arc<Process>,
@@ -157,7 +156,8 @@ impl NodeBackend {
         }
     }
 
-    /// The same node for clients that may ask many times per second.
+    /// Returns a backend with less fresh traffic counters, for clients that may send many requests per
+    /// second.
     pub fn for_frequent_requests(&self) -> Self {
         Self {
             counters: Counters::Recent,
@@ -165,10 +165,10 @@ impl NodeBackend {
         }
     }
 
-    /// Reads the configuration again and takes over what can change.
+    /// Reloads the configuration, and applies the settings that can change at run time.
     ///
     /// # Errors
-    /// The mistakes in the file; nothing has changed then.
+    /// The file is invalid. Nothing has changed in that case.
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
         frozen::refuse(&self.shared)?;
         let read = self.source.read.clone();
@@ -185,7 +185,7 @@ impl NodeBackend {
         }
     }
 
-    /// The same at an operator's request, which also permits a link reset for the fast path.
+    /// Reloads the configuration at an operator's request, which also permits a link reset for the fast path.
     ///
     /// # Errors
     /// See [`Self::reload_now`].
@@ -213,7 +213,8 @@ impl NodeBackend {
         })
     }
 
-    /// The table's time and its elapsed time, in milliseconds. A table that does not answer has its last published times.
+    /// Returns the table's time and its elapsed time, in milliseconds. Falls back to the last published times
+    /// if the table does not respond.
     async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
         let asked = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await;
@@ -231,7 +232,7 @@ impl NodeBackend {
         frozen::unless_hung(&self.process, update).await;
     }
 
-    /// `now` is the table's time and its elapsed time, in milliseconds.
+    /// Builds one page of the session list. `now` is the table's time and its elapsed time, in milliseconds.
     pub(super) fn page(&self, rows: &[There], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
         let tell =
             |(ids, row): &There| session_info::tell(&self.shared, &self.process.checkpoint, *ids, row, now);
@@ -245,7 +246,7 @@ impl NodeBackend {
 
 impl Backend for NodeBackend {
     async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
-        // So that the report includes the effect of the operator's last command.
+        // Wait for the table's thread, so that the report includes the effect of the operator's last command.
         self.table_time().await;
         let (shared, node) = (&self.shared, self.shared.clone());
         let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;
@@ -438,7 +439,7 @@ impl Backend for NodeBackend {
         if disconnect {
             frozen::refuse(&self.shared)?;
         }
-        // A member of a cluster that keeps its sessions hands its groups over; until then calls are taken.
+        // A cluster member that keeps its sessions hands over its groups, and accepts new calls until then.
         if disconnect || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }

@@ -21,10 +21,10 @@ use crate::peers::revoked::Revocation;
 use crate::recovery::promotion::Candidate;
 use crate::table::ReplyTo;
 
-/// How long the table may take to judge a move.
+/// How long to wait for the table to accept or reject a move.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Carries an order out, and says how the cluster is then.
+/// Executes a cluster command, and returns the resulting cluster status.
 pub async fn carry_out(
     shared: &Shared,
     process: &Process,
@@ -71,7 +71,7 @@ pub async fn carry_out(
     Ok(status)
 }
 
-/// Has no member take a certificate any more.
+/// Revokes a certificate on all members.
 pub async fn revoke(
     shared: &Shared,
     process: &Process,
@@ -91,7 +91,7 @@ pub async fn revoke(
     carry_out(shared, process, ClusterOrder::Show).await
 }
 
-/// Has groups change hands as ordered; gives how many did.
+/// Moves tunnel groups as the command requires. Returns the number of groups moved.
 pub(super) async fn move_groups(
     shared: &Shared,
     members: &Members,
@@ -109,9 +109,9 @@ pub(super) async fn move_groups(
     handover::give(shared, members, moves, drained, must_have).await
 }
 
-/// Completes the share of a node that runs for the first time, and returns how many groups have moved. The plan counts all
-/// serving members, whether they run or not, because nodes that start together disagree about that and would take each
-/// other's groups.
+/// Gives a node that runs for the first time its full share of the groups, and returns how many have moved.
+/// The plan includes all serving members, running or not, because nodes that start together disagree about
+/// which are running and would take each other's groups.
 pub(super) async fn move_first_share(shared: &Shared, members: &Members) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
     let mut serving = members.group().voters.clone();
@@ -131,7 +131,7 @@ pub(super) async fn move_first_share(shared: &Shared, members: &Members) -> Resu
     }
 }
 
-/// The groups that change hands, by their new owner.
+/// Returns the groups to move, keyed by their new owner.
 fn plan(
     shared: &Shared,
     members: &Members,
@@ -154,7 +154,8 @@ fn plan(
     Ok(plan_moves(&shares(shared), &owners, from, to))
 }
 
-/// The nodes that can take groups from `from`. The error says why there is none, or why `to` is not among them.
+/// Returns the nodes that can take groups from `from`. The error explains why there is none, or why `to` is
+/// not among them.
 fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Result<Vec<NodeId>, ApiError> {
     let can_own = |node: NodeId| members.can_own(node);
     let alive = members.alive();
@@ -202,7 +203,7 @@ fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Re
     Ok(owners)
 }
 
-/// The groups and their owners as this node knows them.
+/// Returns this node's view of the groups and their owners.
 pub(super) fn shares(shared: &Shared) -> Shares {
     let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
     Shares::new(
@@ -219,7 +220,7 @@ fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, Api
         .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
 }
 
-/// Has the table judge a move.
+/// Proposes a move to the table, and waits for the result.
 pub(super) async fn propose(shared: &Shared, command: Move) -> Result<(), ApiError> {
     let (waiter, verdict) = oneshot::channel();
     shared.table.propose(ReplyTo::Waiter(waiter), command);

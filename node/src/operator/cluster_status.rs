@@ -25,7 +25,7 @@ use crate::watchers::serving::Hindrance;
 /// State of a member that answers.
 const ALIVE: &str = "alive";
 
-/// How the cluster is.
+/// Builds the cluster status report.
 pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
     let asked = common.table.ask_soon(|table| (table.version(), owned(table)));
@@ -112,7 +112,7 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
     })
 }
 
-/// What connections and configuration tell of a member.
+/// Builds a member's status from the configuration and the peer connections.
 fn configured(config: &Config, members: &Members, member: &MemberConfig, peers: &[PeerStatus]) -> NodeStatus {
     let is_self = member.id == config.node.id;
     let peer = peers.iter().find(|peer| peer.member.id == member.id);
@@ -155,7 +155,7 @@ fn revoked(revocation: &Revocation) -> RevokedCertificate {
     }
 }
 
-/// This node shows a certificate that no other takes.
+/// Returns a warning if this node's own certificate has been revoked.
 fn own_revoked(members: &Members, node: NodeId) -> Option<String> {
     let own = members.peers().own_certificate();
     let revoked = members.peers().revoked();
@@ -183,7 +183,7 @@ fn place(group: &replica::Members, node: NodeId) -> &'static str {
     }
 }
 
-/// What is wrong with the members and their membership.
+/// Returns the warnings about the members and their membership.
 fn of_members(
     config: &Config,
     members: &Members,
@@ -221,7 +221,7 @@ fn of_members(
         .collect()
 }
 
-/// What is wrong with this node's own certificate.
+/// Returns the warnings about this node's own certificate.
 pub(super) fn of_certificate(config: &Config, members: &Members) -> impl Iterator<Item = Condition> + use<> {
     let (node, cluster) = (config.node.id, config.cluster.as_ref());
     let ending = cluster.and_then(|cluster| credentials::ends_soon(cluster, node));
@@ -232,7 +232,7 @@ pub(super) fn of_certificate(config: &Config, members: &Members) -> impl Iterato
         .chain(revoked.map(|text| Code::CertificateRevoked.with(text)))
 }
 
-/// Where the Raft group and the configuration say otherwise.
+/// Returns the warnings about differences between the Raft membership and the configuration.
 fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = Condition> {
     let is_automatic = config.is_automatic();
     let missing = config
@@ -276,8 +276,8 @@ fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = C
     missing.chain(learning).chain(unknown)
 }
 
-/// Where a member's program knows a newer version of the table than all do: who lacks it. In an upgrade this is how to see what
-/// is left to do.
+/// If only some members support a newer table version, returns a warning that lists the others. During an
+/// upgrade, this shows which nodes remain.
 fn held_back(version: u32, nodes: &[NodeStatus]) -> Option<String> {
     let of_group = || nodes.iter().filter(|node| node.membership != "none");
     let newest = of_group().map(|node| node.newest_table_version).max()?;
@@ -305,7 +305,7 @@ fn rows_of_next_version(table: &Table) -> u64 {
         .sum()
 }
 
-/// What hinders the node that answers, and is not said of it as of any other.
+/// Returns this node's own problems, except those that are already reported for every member.
 fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Condition> {
     let config = shared.config.load();
     let node = config.node.id;
@@ -337,7 +337,7 @@ fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Co
     .collect()
 }
 
-/// Of a node that cannot answer LACs, or cannot reach the core.
+/// Returns the warning for a node that has no route to the LACs or to the core.
 fn without_way(node: &NodeStatus) -> Option<String> {
     let (id, groups) = (node.id, node.groups);
     let (lost, cost, look) = match (node.no_way_to_lacs, node.no_way_to_core) {
@@ -365,7 +365,8 @@ fn without_way(node: &NodeStatus) -> Option<String> {
     ))
 }
 
-/// Of members that do not answer, and how many more may go. Who hears no quorum is told that instead.
+/// Returns a warning for each unresponsive member, with the number of further failures that the cluster
+/// tolerates. A node without a quorum (`is_lonely`) reports that problem instead.
 fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
     let voters = || nodes.iter().filter(|node| node.membership == "voter");
     let alive = voters().filter(|node| node.state == ALIVE).count();

@@ -45,25 +45,25 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::operator::coa";
 
-/// Requests that are carried out at once; further ones are refused.
+/// The maximum number of concurrent requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 256;
 
-/// Sessions that one Disconnect-Request may end.
+/// The maximum number of sessions that one Disconnect-Request may end.
 const SESSIONS_MAX: usize = 16;
 
-/// How long a request may take, a takeover included. Servers ask again meanwhile.
+/// How long a request may take, including a failover. RADIUS servers retransmit in the meantime.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether it is done.
+/// How often to check whether a request has taken effect.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How often an owner is told again.
+/// How often the request is resent to the session's owner.
 const REPEAT: Duration = Duration::from_millis(500);
 
-/// A pause after a socket's error, so that it does not spin.
+/// The pause after a socket error, which prevents a busy loop.
 const AFTER_ERROR: Duration = Duration::from_millis(10);
 
-/// Starts to listen, and to carry out what other nodes have heard. Ends with the tasks.
+/// Spawns the tasks that listen on `sockets`, and the task that executes requests forwarded by other nodes.
 pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()>> {
     let metrics = &shared.metrics;
     for (limit, bound) in [
@@ -86,7 +86,7 @@ pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()
     tasks
 }
 
-/// What all sockets share.
+/// The state that all CoA sockets share.
 struct Listener {
     shared: Arc<Shared>,
     server: RefCell<Server>,
@@ -96,7 +96,8 @@ struct Listener {
 /// Why a request is not acknowledged.
 enum NotDone {
     Refused(Refusal),
-    /// The request may still take effect, through this copy or through one that another node has received.
+    /// The outcome is unknown. The request may still take effect, through this copy or through one that
+    /// another node has received.
     Unknown(&'static str),
 }
 
@@ -108,7 +109,7 @@ impl From<Refusal> for NotDone {
     }
 }
 
-/// An answer on its way to the socket.
+/// A reply that is queued for sending.
 struct Answer {
     to: SocketAddr,
     from: IpAddr,
@@ -149,7 +150,8 @@ async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
 }
 
 impl Listener {
-    /// Gives what can be answered at once; the rest comes as an answer later, or is dropped.
+    /// Handles a datagram, and returns the reply if it is available immediately. Otherwise the reply arrives
+    /// later through `answers`, or the datagram is dropped.
     fn on_datagram(
         self: &Rc<Self>,
         datagram: &Datagram,
@@ -223,7 +225,7 @@ impl Listener {
                     from: to,
                     octets,
                 };
-                // Without a socket there is nobody to be told.
+                // This fails only if the socket is closed, and then no reply can be sent.
                 let _ = answers.send(answer).await;
             }
             drop(place);
@@ -265,10 +267,11 @@ fn has_quorum(shared: &Shared) -> bool {
     members.is_none_or(|members| members.has_lease())
 }
 
-/// A session that a request means.
+/// A session that matches a request.
 type Found = (SessionIds, Arc<SessionRow>);
 
-/// What the request wants changed, with the policies that it names resolved, and the attributes that it may only repeat.
+/// Parses the requested change and resolves its policy names. Also returns the attributes that cannot be
+/// changed, which must equal the session's values.
 fn wanted_change<'r>(
     shared: &Shared,
     request: &'r Request,
@@ -332,7 +335,7 @@ async fn carry_out(shared: &Arc<Shared>, request: &mut Request, addressed: IpAdd
     have_done(shared, request, &found, &change, until).await
 }
 
-/// Waits for something that needs a quorum.
+/// Waits for a condition that needs a quorum, and fails at the deadline.
 async fn wait_until(deadline: Instant, is_ready: impl Fn() -> bool) -> Result<(), NotDone> {
     while !is_ready() {
         if Instant::now() >= deadline {
@@ -354,7 +357,8 @@ async fn drop_later_sessions(
     if !found.iter().any(is_later) {
         return Ok(());
     }
-    // The table learns of an outage with its next tick. Until then, all sessions seem younger than they are.
+    // The table's elapsed time includes an outage only after its next tick. Until then, all sessions seem
+    // younger than they are.
     let published = shared.table.published();
     let before = published.table_ms();
     wait_until(deadline, || {
@@ -370,7 +374,8 @@ async fn drop_later_sessions(
     Ok(())
 }
 
-/// Table time stands still in an outage. Elapsed time does not, but a row has it only from the opening on.
+/// Returns the age of a session. Table time does not advance during an outage. Elapsed time does, but a row
+/// records it only once PPP has opened.
 fn age(shared: &Shared, row: &SessionRow) -> Duration {
     let now = shared.engine.now();
     let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
@@ -378,7 +383,8 @@ fn age(shared: &Shared, row: &SessionRow) -> Duration {
     opened.map_or(since_call, |ppp| since_call.max(ppp.lasted(now.elapsed_ms)))
 }
 
-/// The sessions whose owners must act, and the change for them.
+/// Validates the request against the matching sessions. Returns the sessions whose owners must act, and the
+/// change to apply.
 fn plan(
     shared: &Shared,
     request: &Request,
@@ -418,7 +424,7 @@ fn plan(
         return Err(Refusal::new(ErrorCause::UnsupportedAttribute, why));
     }
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
-        // Another node has heard it.
+        // Another node has received the same request, and it is already applied.
         shared.metrics.count(Counter::CoaRepeated);
         return Ok((Vec::new(), change));
     }
@@ -449,7 +455,8 @@ fn make_expiry_storable(shared: &Shared, change: &mut Change, row: &SessionRow) 
     }
 }
 
-/// The sessions that are meant, one more than may be at the most. One that is not open can be ended, not changed.
+/// Finds the matching sessions, up to one more than the limit. A session that is not open yet matches only a
+/// Disconnect-Request (`end`).
 async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
     let directory = shared.directory.clone();
     let spellings = wanted.spellings(shared.engine.subscribers.users.load().same_user());
@@ -469,11 +476,12 @@ async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
         });
         found.take(SESSIONS_MAX + 1).collect()
     };
-    // Not on the thread that answers others meanwhile: hundreds of thousands may have a name in common.
+    // Search on a blocking thread so that other requests are not delayed: hundreds of thousands of sessions
+    // may share a name.
     tokio::task::spawn_blocking(search).await.unwrap_or_default()
 }
 
-/// Has the owners of these sessions act, and waits until the table has all of it.
+/// Sends the request to the owners of these sessions, and waits until the table shows all changes.
 async fn have_done(
     shared: &Shared,
     request: &mut Request,

@@ -1,4 +1,5 @@
-//! The problems of this node and of its LACs and sites, and since when each has existed.
+//! Collects the warnings (conditions) about this node and its LACs, sites, pools and RADIUS servers, and
+//! tracks when each began.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -13,9 +14,10 @@ use crate::service::human;
 use crate::watchers::serving::Hindrance;
 use crate::watchers::{fitness, health, removed, ride_through};
 
-/// A pool is nearly full from this use on, in percent.
+/// The utilisation at which a pool is reported as nearly full.
 const POOL_FULL_PERCENT: u64 = 95;
-/// A LAC has loss from this percentage on, if at least so many of its lines and a tenth of them are affected.
+/// A LAC is reported at this loss percentage, if at least `LAC_LOSSY_LINES_MIN` lines and a tenth of all its
+/// lines are affected.
 const LAC_LOSS_PERCENT: f64 = 1.0;
 const LAC_LOSSY_LINES_MIN: u64 = 3;
 
@@ -34,7 +36,7 @@ pub struct Onsets(Mutex<BTreeMap<Scope, Observed>>);
 type Observed = BTreeMap<(u64, String, String), u64>;
 
 impl Onsets {
-    /// Fills in since when each problem has existed, and forgets the other problems of the scope.
+    /// Sets the start time of each condition, and forgets the scope's conditions that have ended.
     pub fn stamp(&self, scope: Scope, conditions: &mut [Condition]) {
         self.stamp_at(clock::unix().as_secs(), scope, conditions);
     }
@@ -57,7 +59,7 @@ impl Onsets {
     }
 }
 
-/// The warnings of `holdfast status`, and all problems of this node.
+/// Returns the warning texts of `holdfast status`, and all conditions of this node.
 pub fn of_node(shared: &Shared, process: &Process) -> (Vec<String>, Vec<Condition>) {
     let config = shared.config.load();
     let mut all = warnings(shared, process);
@@ -75,14 +77,14 @@ pub fn of_node(shared: &Shared, process: &Process) -> (Vec<String>, Vec<Conditio
     (texts, all)
 }
 
-/// Whether anything would notice that this process has ended or frozen.
+/// Returns warnings if no supervisor or watch process would detect that this process has exited or frozen.
 pub fn of_supervision(process: &Process) -> impl Iterator<Item = Condition> + use<> {
     let unwatched = health::unwatched(&process.pulses).map(|text| Code::Unwatched.with(text));
     let unsupervised = process.unsupervised().map(|text| Code::Unsupervised.with(text));
     unsupervised.into_iter().chain(unwatched)
 }
 
-/// The problems of LACs, sites and pseudowires.
+/// Returns the conditions of LACs, sites and pseudowires.
 pub fn of_links(
     process: &Process,
     lacs: &[LacInfo],
@@ -131,7 +133,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .is_some_and(|members| members.is_removed(node));
     let is_full = shared.table.published().reserve_in_use();
     let full = "the disk of the data directory is full: new calls are refused; free some space";
-    // Without a TUN interface, that warning says it all.
+    // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
     let is_new = |one: &Hindrance| process.has_tun || *one != Hindrance::NoWayToCore;
     let hindrances = process.hindrances(shared).into_iter().filter(is_new);
     let hindrances = hindrances.filter(|one| !matches!(one, Hindrance::Unfit(_)));

@@ -13,7 +13,7 @@ const FAST_PATH: &str = "Packets seen by the XDP fast path, by outcome: \"fast\"
      was dropped by the upload rate limit, and any other outcome is the reason why the fast path did not \
      handle the packet.";
 
-/// All of them. Long, since it is a table.
+/// Returns all counters. The function is long because it is mostly a table.
 pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
     let mut rows = common.metrics.counters();
     rows.extend(crate::logging::counters());
@@ -146,7 +146,8 @@ fn of_trunks(trunks: &crate::io::trunk::Trunks) -> [CounterRow; 3] {
     })
 }
 
-/// Beside the reasons what the shards count too, so that sums over all of them hold whichever way a packet takes.
+/// Returns the fast path's outcome counters, and its traffic as the shard "kernel", so that a sum over all
+/// shards covers both paths.
 fn of_fast_path(counted: &Counted) -> Vec<CounterRow> {
     let shard = || ("shard", "kernel".to_owned());
     let drops = |reason: DropReason| {

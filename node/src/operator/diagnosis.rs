@@ -27,19 +27,20 @@ use crate::support::words;
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The series of more sessions are not read: such a search names no single subscriber.
+/// Line quality is read for at most this many sessions. A search with more results does not identify a single
+/// subscriber.
 const MEASURED_MAX: usize = 4;
 
-/// What the nodes answered to one question.
+/// The replies of all nodes to one query.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     pub observations: Vec<Observation>,
-    /// The members that were asked, but did not answer.
+    /// The members that were queried but did not reply.
     missing: BTreeSet<NodeId>,
     answered: BTreeSet<NodeId>,
 }
 
-/// Asks this node and all members that it is connected to.
+/// Queries this node and all connected members.
 pub(super) async fn ask_all(shared: &Arc<Shared>, question: &Question) -> Answers {
     let mut all = Answers::default();
     let deadline = Instant::now() + MEMBER_TIMEOUT;
@@ -156,7 +157,8 @@ fn problem(reason: &Reason) -> Problem {
     }
 }
 
-/// Sums the nodes' counters. `total` is what they reported earlier, without reasons.
+/// Sums the nodes' drop counters by reason. `total` is the count that they reported earlier, without reasons.
+/// Any excess is listed as "unknown".
 fn dropped(total: u64, observed: &[&Observation]) -> Vec<DropCount> {
     let mut by_reason: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for drops in observed.iter().flat_map(|one| &one.drops) {

@@ -19,19 +19,20 @@ use crate::members::remote_orders::RemoteOrder;
 use crate::messages::{SessionOrder, ShardInput, TunnelOrder};
 use crate::peers::Frame;
 
-/// How long an order may take, a takeover included.
+/// How long a disconnect may take, including a failover.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether it is done.
+/// How often to check whether the disconnect has taken effect.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How often an owner is told again.
+/// How often the command is resent to the owner.
 const REPEAT: Duration = Duration::from_millis(500);
 
-/// Returns once the table has the end: from then on whoever owns the session or tunnel carries it out.
+/// Disconnects a session or tunnel. Returns once the table has recorded the disconnect, which any later owner
+/// then completes.
 ///
 /// # Errors
-/// The owner did not do it in time.
+/// The owner did not act in time.
 pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> {
     let (tunnel, session) = match target {
         Target::Tunnel(tunnel) => (tunnel, None),
@@ -71,11 +72,11 @@ fn is_closing(shared: &Shared, tunnel: TunnelId) -> bool {
     facts.is_none_or(|facts| matches!(facts.state, TunnelState::Closing | TunnelState::Closed))
 }
 
-/// Tells whoever owns it now.
+/// Sends the disconnect command to the tunnel's current owner.
 fn order(shared: &Shared, tunnel: TunnelId, session: Option<SessionId>) {
     let published = shared.table.published();
     if let Some(members) = shared.members.as_ref().filter(|_| !published.owns(tunnel)) {
-        // If he cannot be reached now: again soon.
+        // If the owner is unreachable, the caller retries shortly.
         let order = Frame::Order(relayed::disconnect_order(tunnel, session));
         let _ = members.peers().send(published.owner(tunnel.group()), order);
         return;

@@ -25,7 +25,7 @@ use crate::recovery::{hold_down, promotion};
 use crate::watchers::fitness;
 use crate::watchers::serving::Hindrance;
 
-/// See the module.
+/// Renders all metrics of this node in the Prometheus text format.
 pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String {
     let mut out = Exposition::default();
     of_process(&mut out, shared, process);
@@ -151,7 +151,7 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
     );
 }
 
-/// What keeps a node from serving, by name.
+/// The values of the `reason` label of the `hindered` metric.
 const REASONS: [&str; 9] = [
     "isolated",
     "no_quorum",
@@ -178,7 +178,8 @@ const fn reason(one: &Hindrance) -> &'static str {
     }
 }
 
-/// Each has its line, so that an alert can name it before it ever happened.
+/// Exports a series for every reason, even if it is 0, so that an alert can refer to it before it first
+/// occurs.
 fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
     for name in REASONS {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
@@ -322,7 +323,7 @@ fn members(out: &mut Exposition, shared: &Shared) {
     );
 }
 
-/// What a LAC has here.
+/// The tunnels and sessions of one LAC profile on this node.
 #[derive(Debug, Default)]
 struct Load {
     tunnels: u64,
@@ -330,7 +331,8 @@ struct Load {
 }
 
 impl Load {
-    /// Without these figures, a frozen cluster would seem to have lost all its sessions.
+    /// Counts from the directory when the table does not respond. Otherwise a frozen cluster would seem to
+    /// have lost all its sessions.
     fn without_table(shared: &Shared) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = BTreeMap::new();
         for (id, facts, sessions) in frozen::tunnels(shared) {
@@ -343,8 +345,8 @@ impl Load {
         all
     }
 
-    /// By the name of the LAC's profile, those of which nobody is there too: whoever watches is to see them fall to nothing. One step a
-    /// tunnel, whatever is in it.
+    /// Counts tunnels and sessions by LAC profile. Profiles without tunnels are included, so that monitoring
+    /// sees them drop to zero. The cost is constant per tunnel, regardless of its sessions.
     fn of(
         table: &Table,
         names: impl Iterator<Item = String>,
@@ -377,7 +379,8 @@ fn pools(out: &mut Exposition, shared: &Shared) {
     prefixes.iter().for_each(|status| prefix_pool(out, status));
 }
 
-/// Each has its line, so that an alert can name it before it ever came up.
+/// Exports a series for every configured pseudowire, so that an alert can refer to one that has never been
+/// up.
 fn pseudowires(out: &mut Exposition, shared: &Shared, process: &Process) {
     for wire in super::pseudowires::all(shared, &process.checkpoint, 0) {
         let name = ("pseudowire", wire.name.as_str());

@@ -8,12 +8,13 @@ use crate::io::Dataplane;
 use crate::io::fast::{Counted, OUTCOMES};
 use crate::keeper::{Deposit, Prospect};
 
-/// Outcomes that are no reason for the slow way: forwarded, not for us, dropped.
+/// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
+/// us, or was dropped.
 const NO_REASONS: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
-/// Reasons that the line of `status` has room for.
+/// The number of reasons that fit in the line of `holdfast status`.
 const REASONS_SHOWN: usize = 3;
 
-/// Nothing where nobody wants one.
+/// Builds the fast path's status. Returns `None` if the fast path is not enabled.
 pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
     let off = |why: String| FastPathStatus {
         text: format!("off: {why}"),
@@ -54,7 +55,7 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     })
 }
 
-/// The most frequent ones for which packets went the slow way, as the end of a line.
+/// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
 fn reasons(counted: &Counted) -> String {
     let all = OUTCOMES.iter().zip(&counted.outcomes);
     let mut all: Vec<_> = all
@@ -70,7 +71,7 @@ fn reasons(counted: &Counted) -> String {
     }
 }
 
-/// An outcome as `status` shows it. Metrics keep the label.
+/// Describes an outcome for `holdfast status`. Metrics use the raw label.
 fn in_words(outcome: &str) -> &str {
     match outcome {
         "form" => "L2TP control or header options",
@@ -94,7 +95,7 @@ fn in_words(outcome: &str) -> &str {
     }
 }
 
-/// What went the fast way, of all.
+/// Returns the percentage of packets that took the fast path.
 fn percent(fast: u64, slow: u64) -> u64 {
     let all = u128::from(fast) + u128::from(slow);
     (u128::from(fast) * 100).checked_div(all).unwrap_or_default() as u64

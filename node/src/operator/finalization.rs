@@ -1,8 +1,8 @@
-//! Finalizes an upgrade: raises the table version beyond the one that the previous release can read, on an operator's
-//! command or when `[node] auto_finalize` has passed.
+//! Finalizes an upgrade: raises the table version beyond the one that the previous release can read, on an
+//! operator's command or when `[node] auto_finalize` has passed.
 //!
-//! Every member is asked first. The version that Raft remembers is not enough, because the member may have been stopped
-//! for a rollback since.
+//! Every member is queried first (a survey). The member's version as recorded in Raft is not enough, because
+//! the member may since have been stopped for a rollback.
 
 mod countdown;
 mod stored;
@@ -33,7 +33,7 @@ use crate::table::ReplyTo;
 
 const LOG_TARGET: &str = "holdfast::operator::finalization";
 
-/// The features that operators wait for, each with the table version that it needs.
+/// The features that become available with a finalization, each with the table version that it needs.
 const FEATURES: [(&str, u32); 3] = [
     ("ride-through", RIDE_THROUGH_FROM),
     ("stored-shared-networks", SHARED_NETWORKS_FROM),
@@ -47,7 +47,7 @@ const TABLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the new version may take to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// This node's part in the finalization.
+/// This node's state for finalizing an upgrade.
 #[derive(Debug)]
 pub struct Finalization {
     state: Mutex<State>,
@@ -82,7 +82,7 @@ impl Finalization {
         }
     }
 
-    /// `holdfast cluster finalize`.
+    /// Executes `holdfast cluster finalize`.
     pub(super) async fn finalize(&self, shared: &Shared) -> Result<Finalized, ApiError> {
         let refusal =
             |code, why: String| ApiError::new(code, format!("the upgrade was not finalized: {why}"));
@@ -117,7 +117,7 @@ impl Finalization {
         }
     }
 
-    /// `None` if the upgrade is finalized.
+    /// Returns the state of the pending finalization, or `None` if the upgrade is finalized.
     pub(super) fn pending(&self, shared: &Shared) -> Option<PendingFinalization> {
         let table_version = shared.table.published().version();
         let remaining = match self.state().last_survey {
@@ -166,7 +166,7 @@ impl Finalization {
     }
 }
 
-/// Runs the countdown until the upgrade is finalized. To be spawned.
+/// Runs the countdown until the upgrade is finalized. Spawn it as a task.
 pub async fn keep(all: Arc<AllMembers>) {
     let (shared, this) = (&all.backend.shared, &all.backend.process.finalization);
     let published = shared.table.published();
@@ -208,7 +208,7 @@ pub async fn keep(all: Arc<AllMembers>) {
     spawn_blocking(move || Stored::remove(&directory));
 }
 
-/// Asks every member, including witnesses and learners.
+/// Queries every member, including witnesses and learners.
 async fn survey(all: &Arc<AllMembers>) -> Survey {
     let shared = &all.backend.shared;
     let group = || shared.members.iter().flat_map(|members| members.group().all());
@@ -222,7 +222,7 @@ async fn survey(all: &Arc<AllMembers>) -> Survey {
 }
 
 async fn ask(all: Arc<AllMembers>, node: NodeId) -> (NodeId, Result<Report, Obstacle>) {
-    // An older release does not know the question, but names its version when it connects.
+    // An older release does not support this query, but sends its version when it connects.
     let peers = all
         .backend
         .shared
@@ -245,7 +245,7 @@ async fn ask(all: Arc<AllMembers>, node: NodeId) -> (NodeId, Result<Report, Obst
 
 async fn own_obstacle(shared: &Shared) -> Option<Obstacle> {
     let (published, members) = (shared.table.published(), shared.members.as_ref());
-    // A failed session table is the very reason to roll back.
+    // Never finalize with a failed session table, because that failure is a reason to roll back.
     let is_working = timeout(TABLE_TIMEOUT, shared.table.peek(|_| ())).await == Ok(Some(()));
     if shared.engine.gate.closing.load(Relaxed) || members.is_some_and(|members| members.is_any_stopping()) {
         return Some(Obstacle::MemberStopping);
@@ -256,7 +256,8 @@ async fn own_obstacle(shared: &Shared) -> Option<Obstacle> {
     {
         return Some(Obstacle::NotInSync(published.me()));
     }
-    // After a downgrade of the package, the node runs on until its turn, or indefinitely if the older release rejects a key.
+    // After a downgrade of the package, the newer process keeps running until its turn to restart, or
+    // indefinitely if the older release rejects a configuration key.
     let is_replaced =
         std::env::current_exe().is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"));
     is_replaced.then_some(Obstacle::BinaryReplaced(published.me()))

@@ -1,5 +1,5 @@
-//! What operators see of a failed session table. A frozen node answers from its directory, because its table may be half
-//! changed. So does a node whose table thread hangs.
+//! Answers operator queries while the session table has failed or its thread hangs. The answers come from the
+//! node's directory, because a failed table may be partly updated.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::table::Common;
 use crate::table::directory::TunnelFacts;
 use crate::watchers::frozen::text;
 
-/// How often a query that waits checks whether a thread hangs.
+/// How often a waiting query checks whether a thread hangs.
 const HANG_CHECK: Duration = Duration::from_millis(250);
 
 /// Awaits work that needs the table thread or the disk, and gives up if a thread hangs.
@@ -34,7 +34,7 @@ pub(super) async fn unless_hung<T>(process: &Process, work: impl Future<Output =
     }
 }
 
-/// Refuses a command that needs the session table, if that has failed.
+/// Returns an error if the session table has failed. Commands that need the table call this first.
 pub(super) fn refuse(common: &Common) -> Result<(), ApiError> {
     match common.table.published().frozen() {
         Some(failure) => Err(ApiError::new(ErrorCode::Unavailable, text(failure))),
@@ -135,7 +135,7 @@ pub(super) fn mark(common: &Common, nodes: &mut [NodeStatus]) -> Vec<Condition> 
     others.into_iter().map(condition).collect()
 }
 
-/// The metrics of a node whose table has failed in this way, or has not.
+/// Adds the metrics about a failure of the session table. They are 0 if `failure` is `None`.
 pub fn metrics(out: &mut Exposition, failure: Option<&TableFailure>) {
     let help = "1 if the session table has stopped after a panic or a disk error.";
     out.gauge("table_failed", help, &[], u8::from(failure.is_some()));

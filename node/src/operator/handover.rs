@@ -31,28 +31,30 @@ use crate::table::ReplyTo;
 
 const LOG_TARGET: &str = "holdfast::operator::handover";
 
-/// How often it is looked who may go, and who is gone.
+/// How often to check which groups are ready to move, and which have moved.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// A move that is not decided by then is proposed again: it may have been lost with a leader.
+/// A move that is not committed within this time is proposed again, because a change of leader may have lost
+/// it.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// How much longer than the owner may take its answer is waited for.
+/// How long to wait for the owner beyond its own time limit for the handover.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// How long a drained leader may take to pass the lead on.
+/// How long a drained leader may take to transfer the leadership.
 const LEAD: Duration = Duration::from_secs(2);
 
-/// Until the word of other nodes that are being stopped at the same moment is here: none of them must be given anything.
+/// How long to wait for the notices of other nodes that are stopping at the same time. Those nodes must not
+/// receive any groups.
 const OTHERS_HEARD: Duration = Duration::from_millis(50);
 
-/// Until what the shards hold for the next owners is on its way.
+/// How long to wait for the shards to relay their held messages to the new owners.
 const LAST_RELAYS: Duration = Duration::from_millis(50);
 
-/// Groups, each with the node that is to have it; none: any.
+/// The planned new owner of each group. `NodeId::NONE` means any node.
 type Wanted = BTreeMap<Group, NodeId>;
 
-/// Hands over what other members order, as long as the node runs. To be spawned.
+/// Performs the handovers that other members request, for as long as the node runs. Spawn it as a task.
 pub async fn serve(shared: Arc<Shared>) {
     let orders = shared.members.as_ref().and_then(|members| members.hand_overs());
     let Some(mut orders) = orders else { return };
@@ -67,9 +69,11 @@ pub async fn serve(shared: Arc<Shared>) {
     }
 }
 
-/// Has these groups, by their new owners, change hands, whoever owns them, and waits for it. Gives how many did. The node
-/// `drained` is to lead no longer, either; what `must_have` was to get and another one got goes to it after all: not all members may know yet that it
-/// serves.
+/// Moves groups from their current owners to the new owners in `moves`, waits for completion, and returns the
+/// number of groups.
+///
+/// The node `drained` also gives up the leadership. If a group planned for `must_have` goes to another node,
+/// it is moved again, because some members may not have learned yet that `must_have` is serving.
 pub async fn give(
     shared: &Shared,
     members: &Members,
@@ -132,7 +136,7 @@ pub async fn give(
     Ok(count)
 }
 
-/// What is to be said of a drained node that owns something all the same: another order, or a node that died, gave it that.
+/// Returns a warning if a drained node owns groups again, because of another command or a failover.
 pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String> {
     let ClusterOrder::Drain { node } = order else {
         return None;
@@ -146,7 +150,7 @@ pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String
     })
 }
 
-/// Without the owner, as when it is dead.
+/// Reassigns groups without their owner's cooperation, as in a failover.
 async fn move_now(
     shared: &Shared,
     members: &Members,
@@ -169,7 +173,7 @@ async fn move_now(
     Ok(())
 }
 
-/// Has another node lead than a drained one.
+/// Makes a drained node transfer the leadership, if it is the leader.
 async fn take_lead_from(shared: &Shared, members: &Members, drained: NodeId) {
     let leads = || shared.table.published().status().leader_id == drained;
     if !leads() {
@@ -197,7 +201,7 @@ async fn pass_lead_on(shared: &Shared) {
     }
 }
 
-/// A node that is being stopped gives away all that it owns, if there is anybody to take it.
+/// Hands over all groups of this node, for example before it stops, if another node can take them.
 pub async fn leave(shared: &Shared, members: &Members) {
     if !members.could_take_over() {
         return;
@@ -205,7 +209,8 @@ pub async fn leave(shared: &Shared, members: &Members) {
     let published = shared.table.published();
     let until = Instant::now() + OTHERS_HEARD + FINISH + LEAVE;
     sleep(OTHERS_HEARD).await;
-    // Others that are being stopped may give us theirs meanwhile; one that is silent at the moment may answer again.
+    // Repeat, because other stopping nodes may hand their groups to this one, and an unresponsive successor
+    // may recover.
     while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
         hand_over(
             shared,
@@ -217,8 +222,8 @@ pub async fn leave(shared: &Shared, members: &Members) {
     sleep(LAST_RELAYS).await;
 }
 
-/// A leader of the previous release does not know that this node is unfit, so the node hands its groups over itself.
-/// To be spawned.
+/// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
+/// does not detect that state. Spawn it as a task.
 pub async fn leave_while_unfit(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     let published = shared.table.published();
@@ -234,8 +239,8 @@ pub async fn leave_while_unfit(shared: Arc<Shared>) {
     }
 }
 
-/// Hands over those of the groups that this node owns and that nobody hands over already. Returns when they are gone, or if
-/// that is in vain.
+/// Hands over the groups in `wanted` that this node owns and that no other task is handing over. Returns when
+/// they have moved, or when the handover has failed.
 async fn hand_over(shared: &Shared, wanted: Wanted) {
     let Some(members) = &shared.members else { return };
     let claims = Claims::new(shared, wanted.keys().copied());
@@ -256,7 +261,8 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
         if handover.is_done() || handover.is_in_vain(now) {
             break;
         }
-        // Those of the last look: what was proposed for them before they began to leave has been judged meanwhile.
+        // Move only the groups that became ready in an earlier poll. By now, the table has applied the
+        // changes that were proposed for them before they started to leave.
         if now.saturating_sub(proposed) >= AGAIN {
             proposed = now;
             due = handover
@@ -274,7 +280,7 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
     note_end(shared, claims.groups.len() - kept, kept);
 }
 
-/// `false` if there is nobody who could take a group.
+/// Proposes a new owner for each of `groups`. Returns `false` if no node can take them.
 fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Vec<Group>) -> bool {
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
     let able = successors(shared, members);
@@ -291,7 +297,7 @@ fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Ve
         moves.entry(to).or_default().push(u32::from(group.get()));
     }
     for (to, groups) in moves {
-        // Whether it was accepted is seen in the table.
+        // No reply is needed: the caller sees the result in the table.
         shared
             .table
             .propose(ReplyTo::Nobody, Move { groups, to: to.get() });
@@ -334,7 +340,8 @@ fn note_end(shared: &Shared, gone: usize, kept: usize) {
     }
 }
 
-/// Groups that one task hands over; dropped, they stay, or are another's.
+/// The groups that one task is handing over. Dropping it releases the claims, whether or not the groups have
+/// moved.
 struct Claims<'a> {
     shared: &'a Shared,
     groups: Vec<Group>,

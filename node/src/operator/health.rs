@@ -14,10 +14,11 @@ use crate::lns::tunnel::CallRefusal;
 use crate::watchers::frozen;
 use crate::watchers::serving::Hindrance;
 
-/// The table's thread answers within milliseconds. One that does not for so long serves nobody. Who asks waits a second, as a rule.
+/// The table's thread normally replies within milliseconds. If it takes longer than this, the node is not
+/// ready. Health probes usually time out after one second.
 const SERVING: Duration = Duration::from_millis(700);
 
-/// See the module.
+/// Answers the liveness, readiness and metrics requests for this node.
 #[derive(Debug)]
 pub struct Watched {
     shared: Arc<Shared>,
@@ -27,7 +28,6 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Speaks of this node.
     pub fn new(shared: Arc<Shared>, process: Arc<Process>) -> Self {
         Self {
             shared,
@@ -36,7 +36,7 @@ impl Watched {
         }
     }
 
-    /// For how long the table's thread has not answered; `None`: it does.
+    /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
     async fn table_hangs(&self) -> Option<Duration> {
         let asked = timeout(SERVING, self.shared.table.peek(|_| ())).await;
         let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
@@ -47,18 +47,18 @@ impl Watched {
         since.map(|since| since.elapsed())
     }
 
-    /// A thread that does not get on, and for how long.
+    /// Returns the name of a stalled thread and the duration of the stall, if there is one.
     fn late_thread(&self) -> Option<(String, Duration)> {
         self.process.pulses.late(clock::since_boot())
     }
 
-    /// Why this node, which follows its table, takes no calls.
+    /// Returns the reasons why this node accepts no calls although its table is working.
     fn refuses(&self) -> Vec<String> {
         let (shared, node) = (&self.shared, self.shared.config.load().node.id);
         let published = shared.table.published();
         let members = shared.members.as_ref();
         if members.is_some_and(|members| members.is_witness(node)) {
-            // It serves nobody, and is ready if it can vote.
+            // A witness serves no subscribers, so it is ready if it can vote.
             let votes = |one: &Hindrance| matches!(one, Hindrance::Isolated | Hindrance::NoQuorum);
             let hindrances = self.process.hindrances(shared).into_iter().filter(votes);
             return hindrances.map(|one| one.text()).collect();

@@ -10,15 +10,16 @@ use crate::history::{Reader, Record};
 use crate::io::clock;
 use crate::names;
 
-/// Sessions that are reported for one time.
+/// The maximum number of sessions reported for one point in time.
 const HOLDERS_MAX: usize = 100;
 
-/// Collects the sessions around a time.
+/// Collects the sessions that had the address before, at and after the requested time.
 #[derive(Debug)]
 struct Search {
     address: IpAddr,
     report: HolderReport,
-    /// The prefix length by which the holders so far contain the address. Packets go to the longest one.
+    /// The longest matching prefix length among the holders found so far. Only the longest match receives the
+    /// packets.
     longest: u8,
 }
 

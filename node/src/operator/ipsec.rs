@@ -9,7 +9,7 @@ use crate::io::ipsec::{View, has_ike_daemon};
 use crate::table::directory::TunnelFacts;
 use crate::table::ipsec_holder::HOLDER_GROUP;
 
-/// `None` if neither the configuration nor a tunnel uses IPsec.
+/// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
 pub fn status(shared: &Shared) -> Option<IpsecStatus> {
     let (config, view) = (shared.config.load(), shared.ipsec.view());
     let tunnels = [Mode::Transport, Mode::Routed]
@@ -34,7 +34,7 @@ pub fn status(shared: &Shared) -> Option<IpsecStatus> {
     })
 }
 
-/// What keeps this node from serving peers with IPsec.
+/// Returns the problems that prevent this node from serving peers with IPsec.
 pub fn warnings(shared: &Shared) -> Vec<String> {
     let config = shared.config.load();
     if config.is_witness() {

@@ -18,19 +18,20 @@ use crate::peers::Frame;
 
 const LOG_TARGET: &str = "holdfast::operator::leader_orders";
 
-/// How long an order may take, whoever leads in the end; the client waits for 30 s.
+/// How long a command may take, including changes of leader. The client waits for 30 s.
 const PATIENCE: Duration = Duration::from_secs(26);
 
-/// A leader that is to be removed hands over to another one.
+/// The number of leaders to try. A leader that is being removed transfers the leadership, and its successor
+/// completes the command.
 const LEADERS_MAX: u32 = 2;
 
-/// How long a leader is waited for that is just being elected.
+/// How long to wait for a leader to be elected.
 const ELECTION: Duration = Duration::from_secs(2);
 
-/// How often it is looked who leads.
+/// How often to check whether there is a leader.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Has the leader carry an order out, be it this node; gives how many groups move.
+/// Executes a command on the leader, which may be this node. Returns the number of groups moved.
 pub async fn carry_out(shared: &Shared, members: &Members, order: ClusterOrder) -> Result<u32, ApiError> {
     let until = Instant::now() + PATIENCE;
     let mut moved = 0;
@@ -52,7 +53,7 @@ pub async fn carry_out(shared: &Shared, members: &Members, order: ClusterOrder) 
     ))
 }
 
-/// Carries out what other nodes ask of this one. To be spawned; ends with its task.
+/// Executes the commands that other nodes forward to this one. Spawn it as a task.
 pub async fn serve(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     let Some(mut inbox) = members.leader_orders().inbox() else {
@@ -61,7 +62,7 @@ pub async fn serve(shared: Arc<Shared>) {
     let (later, mut orders) = mpsc::channel(1);
     let sort = async {
         while let Some(waiting) = inbox.recv().await {
-            // Who wants a turn does not wait for a member to be added, which takes a while.
+            // A request for the restart lock must not queue behind the addition of a member, which is slow.
             match waiting.asked.order {
                 ClusterOrder::TakeTurn { .. } => reply(&shared, members, waiting).await,
                 _ => _ = later.send(waiting).await,
@@ -82,15 +83,15 @@ async fn reply(shared: &Shared, members: &Members, waiting: Waiting) {
     let Waiting { from, asked, until } = waiting;
     let Asked { token, order, .. } = asked;
     let answer = answer(shared, members, order, Instant::from_std(until)).await;
-    // Should the connection be gone, the asker says that it knows nothing.
+    // If the connection is lost, the sender reports that the outcome is unknown.
     let _ = members.peers().send(
         from,
         Frame::Order(Message::Answered(Answered { token, answer }).encode()),
     );
 }
 
-/// Carries out what another node's operator ordered, unless he waits no longer: he was told that it may not have been done, and may
-/// have given another order since.
+/// Executes a forwarded command, unless its deadline has passed. By then, the operator has seen a timeout and
+/// may have issued another command.
 async fn answer(
     shared: &Shared,
     members: &Members,
@@ -146,7 +147,7 @@ async fn execute(
     }
 }
 
-/// Who leads, as soon as somebody does.
+/// Returns the leader, waiting briefly for an election if there is none.
 pub(super) async fn leader(shared: &Shared) -> Result<NodeId, ApiError> {
     let until = Instant::now() + ELECTION;
     loop {
@@ -162,7 +163,7 @@ pub(super) async fn leader(shared: &Shared) -> Result<NodeId, ApiError> {
     }
 }
 
-/// Has `leader` carry an order out, and waits for its answer.
+/// Forwards a command to `leader`, and waits for the reply.
 pub(super) async fn ask(
     members: &Members,
     leader: NodeId,
@@ -196,7 +197,7 @@ pub(super) async fn ask(
     }
 }
 
-/// An order as the log names it.
+/// Describes a command for the log.
 pub(super) fn in_words(order: ClusterOrder) -> String {
     match order {
         ClusterOrder::Show => "show the status".to_owned(),

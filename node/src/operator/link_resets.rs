@@ -3,7 +3,7 @@
 //! | Situation | The program is attached |
 //! |---|---|
 //! | The node starts | Before the node votes, serves or announces routes. |
-//! | Another member can take over | In this member's turn, after it hands over its groups and withdraws its routes. |
+//! | Another member can take over | Under the restart lock, after the groups are handed over and the routes withdrawn. |
 //! | No other node can take over | When no subscriber is online, or after `holdfast reload`. |
 
 use std::sync::Arc;
@@ -23,19 +23,22 @@ use crate::members::Members;
 const LOG_TARGET: &str = "holdfast::operator::link_resets";
 
 const POLL: Duration = Duration::from_millis(200);
-/// How long the carrier may take. It is less than the 31 seconds after which a LAC gives up a standalone node's tunnel.
+/// How long to wait for the link's carrier to return. It is less than the 31 seconds after which a LAC gives
+/// up a standalone node's tunnel.
 const CARRIER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long LACP and the routes may take after the carrier is back.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the routers get to move the traffic to other members.
 const CONVERGENCE: Duration = Duration::from_secs(2);
-/// The time between two requests for the turn, and between two renewals.
+/// The time between two requests for the restart lock, and between two renewals.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// The leader asks less often, so that the others go first: its own turn costs a change of leader.
+/// The leader delays its requests so that the other members go first, because its own link reset requires a
+/// change of leader.
 const LEADER_DELAY: Duration = Duration::from_secs(4);
-/// The turn is renewed for at most this long, so that a member that stays unwell does not block restarts.
+/// The restart lock is renewed for at most this long, so that a member that stays unhealthy does not block
+/// restarts.
 const TURN_MAX: Duration = Duration::from_secs(120);
-/// The pause after a turn that had to be abandoned.
+/// The delay after an attempt that had to be abandoned.
 const RETRY: Duration = Duration::from_secs(30);
 
 /// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted. `withdraw(true)` keeps the
@@ -77,7 +80,8 @@ pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
     }
 }
 
-/// Attaches the program now, and waits until the links work again or the timeouts have passed. `say` is told what is waited for.
+/// Attaches the XDP program now, and waits until the links work again or the timeouts have passed. `say`
+/// receives a progress message.
 pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
     let Some(carriers) = blocking(dataplane, FastPath::attach).await.flatten() else {
         return;
@@ -98,7 +102,8 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
             "fast path: {missing} still has no carrier after {seconds} s; continuing without it"
         );
     }
-    // A NIC opens when a next hop answers through it, which shows that the switch forwards again.
+    // The fast path starts using a NIC when a next hop replies through it, which shows that the switch
+    // forwards again.
     let until = Instant::now() + OPEN_TIMEOUT;
     let is_open = |name: &String| fast.standing().cards.contains(name);
     while !carriers.reset.iter().all(is_open) && Instant::now() < until {
@@ -112,7 +117,7 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
 async fn wait_for_carrier(carriers: &Arc<Carriers>) -> Vec<String> {
     let until = Instant::now() + CARRIER_TIMEOUT;
     loop {
-        // First, because a bond and its VLANs lose their carrier a moment after the members.
+        // Sleep first, because a bond and its VLANs lose their carrier slightly later than the bond's NICs.
         sleep(POLL).await;
         let carriers = carriers.clone();
         let missing = spawn_blocking(move || carriers.missing())
@@ -133,7 +138,7 @@ fn has_stand_in(shared: &Shared, members: &Members) -> bool {
         .any(|node| *node != me && !members.is_witness(*node))
 }
 
-/// Asks for the turn once, and uses it if it is granted.
+/// Requests the restart lock once, and attaches the XDP program if the lock is granted.
 async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw: &impl Fn(bool)) {
     let explain =
         |error: &ApiError| fast.explain_pending(format!("this node waits for its turn: {}", error.message));
@@ -146,7 +151,7 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
         return sleep(ASK_INTERVAL).await;
     }
     if leads() {
-        // The next leader does not know of this turn, so this node asks again.
+        // The next leader has no record of this lock, so this node must request it again.
         membership::hand_over(shared).await;
         return;
     }
@@ -170,7 +175,8 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
     }
 }
 
-/// The leader allows any turn in a cluster of two, because a restart there cannot wait for a better time. A link reset can.
+/// Requests the restart lock, but only if another node is healthy. In a cluster of two, the leader always
+/// grants the lock because a restart cannot wait for a better time. A link reset can wait.
 async fn ask_for_turn(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     if !members.has_healthy_stand_in(shared.config.load().node.id) {
         return Err(ApiError::new(
@@ -184,16 +190,17 @@ async fn ask_for_turn(shared: &Shared, members: &Members) -> Result<(), ApiError
 async fn renew_turn(shared: &Shared, members: &Members) {
     loop {
         sleep(ASK_INTERVAL).await;
-        // While the leader does not hear this node, it keeps the turn reserved.
+        // Errors can be ignored: the leader keeps the lock reserved while this node is unreachable.
         let _ = turns::ask_leader(shared, members).await;
     }
 }
 
-/// Steps aside, attaches the program and comes back. A member that was drained stays empty.
+/// Drains this node, attaches the XDP program, and takes the groups back. A member that was already drained
+/// stays drained.
 async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
     let had_groups = owns_groups(shared);
     if had_groups {
-        // In case the process ends before it has taken its share back.
+        // Record this on disk, in case the process exits before it has taken its share back.
         turns::expect_share(&shared.config.load().node.data_dir);
     }
     members.set_resetting_links(true);

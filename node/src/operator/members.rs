@@ -1,7 +1,8 @@
-//! Lets any node answer for the whole cluster: each member reports its problems to the others, and answers the
-//! questions that only it can answer.
+//! Management requests between members, which let any node answer for the whole cluster. Each member reports
+//! its problems to the others, and handles the requests that only it can answer.
 //!
-//! A message is one byte for its kind, the number of the question, and JSON. A member of an older release ignores it.
+//! A message consists of one byte for its kind, the request ID, and JSON. A member of an older release
+//! ignores it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,23 +31,24 @@ const QUESTION: u8 = 2;
 const ANSWER_PIECE: u8 = 3;
 const ANSWER_END: u8 = 4;
 
-/// How often a member reports its problems, and for how long a report counts.
+/// How often a member reports its problems, and how long a report stays valid.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const REPORT_LIFETIME: Duration = Duration::from_secs(12);
-/// Problems in one report, so that it fits into a frame.
+/// The maximum number of problems in one report, so that it fits into a frame.
 const REPORTED_MAX: usize = 64;
-/// Bytes of an answer in one frame, and such pieces that may wait.
+/// The size of one chunk of a reply, and the maximum number of queued chunks.
 const PIECE_BYTES: usize = 60_000;
 const PIECES_MAX: usize = 64;
-/// Questions of other members that are answered at the same time. More are dropped and counted as `orders_dropped_total`.
+/// The maximum number of concurrent requests from other members. Further ones are dropped and counted in
+/// `orders_dropped_total`.
 const ANSWERING_MAX: usize = 16;
 /// How long a member may take to answer a query, and to carry out a command.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
-/// The answer to a shutdown must leave before the process ends.
+/// Delays a shutdown, so that the reply is sent before the process exits.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(300);
 
-/// What one node asks of itself or of another member. `operator` is the account, for the member's log.
+/// A request to this node or to another member. `operator` is the account name, which the member logs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Question {
@@ -69,22 +71,22 @@ pub enum Question {
     },
 }
 
-/// This node's access to all members, itself included.
+/// Sends management requests to any member, including this node, and handles those from other members.
 #[derive(Debug)]
 pub struct AllMembers {
     pub(super) backend: Arc<NodeBackend>,
     runtime: Handle,
     answering: Arc<Semaphore>,
-    /// This node's questions that wait for the pieces of an answer.
+    /// This node's requests that are waiting for reply chunks, by request ID.
     open: Mutex<HashMap<u64, mpsc::Sender<Piece>>>,
     reports: Mutex<BTreeMap<NodeId, (Instant, Vec<Condition>)>>,
 }
 
-/// Whether it is the last one, and its bytes.
+/// One chunk of a reply: whether it is the last one, and its bytes.
 type Piece = (bool, Vec<u8>);
 
 impl AllMembers {
-    /// Starts to answer the other members. Must be called where tokio runs.
+    /// Starts handling requests from the other members. Must be called inside a tokio runtime.
     pub fn start(backend: NodeBackend) -> Arc<Self> {
         let all = Arc::new(Self {
             backend: Arc::new(backend),
@@ -99,7 +101,8 @@ impl AllMembers {
         all
     }
 
-    /// Keeps the start times of this node's problems current, and reports the problems. To be spawned.
+    /// Periodically refreshes the start times of this node's problems, and reports the problems to the other
+    /// members. Spawn it as a task.
     pub async fn keep_reporting(self: Arc<Self>) {
         let NodeBackend { shared, process, .. } = &*self.backend;
         loop {
@@ -126,14 +129,14 @@ impl AllMembers {
             .collect()
     }
 
-    /// Asks a member; `None` is this node.
+    /// Sends a request to a member and waits for the reply. `None` selects this node.
     pub async fn ask<T: DeserializeOwned>(
         &self,
         node: Option<NodeId>,
         question: Question,
     ) -> Result<T, ApiError> {
         let answer = match node.filter(|node| *node != self.backend.shared.config.load().node.id) {
-            // The node's own thread carries it out, also if the client goes away meanwhile.
+            // Run it on the node's own runtime, so that it completes even if the client disconnects.
             None => self
                 .runtime
                 .spawn(answer(self.backend.clone(), question))
@@ -200,7 +203,7 @@ impl AllMembers {
         })
     }
 
-    /// Returns `None` if too many questions are being answered.
+    /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
     fn take_question(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
         let (turn, backend) = (
             self.answering.clone().try_acquire_owned().ok()?,

@@ -21,19 +21,20 @@ use crate::table::TableHandle;
 
 const LOG_TARGET: &str = "holdfast::operator::membership";
 
-/// How long one order may take, however long its giver waits.
+/// The time limit for one membership change, even if the client would wait longer.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How long a new member may take to find its ways to the LACs and to the core.
+/// How long to wait for a new member to confirm that it reaches the LACs and the core.
 const FIRST_LOOKS: Duration = Duration::from_secs(3);
 
-/// How often it is looked whether what was ordered is so.
+/// How often to check whether a change has taken effect.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long a node that stops waits until another one leads.
+/// How long a node waits for another node to take over the leadership.
 const HANDOVER: Duration = Duration::from_secs(1);
 
-/// Learner first, then voter. Nothing is changed any more after `given_up`, when whoever gave the order waits no longer.
+/// Adds a member, first as a learner and then as a voter. Makes no more changes after `given_up`, the
+/// client's deadline.
 pub async fn add(
     shared: &Shared,
     members: &Members,
@@ -67,7 +68,8 @@ pub async fn add(
         group.voters.contains(&node)
     })
     .await?;
-    // So that an order for groups can follow at once. If it does not answer, or has no way, `cluster status` says so.
+    // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
+    // unresponsive or has no routes, `cluster status` shows that.
     while !members.is_alive(node) && Instant::now() < until {
         sleep(LOOK).await;
     }
@@ -78,8 +80,8 @@ pub async fn add(
     Ok(())
 }
 
-/// Moves its groups away, then removes it. If it is this node, another one takes the lead instead, which can remove it.
-/// `given_up`: as for [`add`].
+/// Moves a member's groups away, then removes it. To remove this node, it transfers the leadership instead,
+/// so that the new leader can do it. `given_up` is the client's deadline, as in [`add`].
 pub async fn remove(
     shared: &Shared,
     members: &Members,
@@ -111,7 +113,8 @@ pub async fn remove(
     Ok(Outcome::Done { groups_moved: moved })
 }
 
-/// Has another voter lead, if this node does: the one that is furthest. Gives who leads then, if it came to that.
+/// If this node is the leader, transfers the leadership to the voter with the most complete log. Returns the
+/// new leader if the transfer succeeded.
 pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
     let (table, members) = (&shared.table, shared.members.as_ref());
     let avoid = members
@@ -126,7 +129,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             tracing::warn!(target: LOG_TARGET, "the leadership transfer timed out; the other members must elect a new leader");
             return None;
         }
-        // Asked again when nobody took it: an attempt ends by itself after 200 ms.
+        // Retry if no voter took over: a transfer attempt expires after 200 ms.
         let avoid = avoid.clone();
         let asked = table.steer(move |replica| {
             let willing = replica.pass_leadership_on(&avoid);
@@ -141,7 +144,7 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             sleep(LOOK).await;
         }
     }
-    // Who follows may still not know whom.
+    // This node is a follower now, but may not have learned the new leader's ID yet.
     while table.published().status().leader_id == NodeId::NONE && Instant::now() < until {
         sleep(LOOK).await;
     }
@@ -168,7 +171,8 @@ fn must_be_there(shared: &Shared, members: &Members, node: NodeId) -> Result<(),
     }
 }
 
-/// The table's version never falls: whoever does not know it would stop at the first entry.
+/// Fails if the node does not support the table's version. That version never decreases, so the node would
+/// stop at the first log entry.
 async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let peers = members.peers().status();
     let peer = peers.iter().find(|peer| peer.member.id == node);
@@ -188,7 +192,8 @@ async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -
     }
 }
 
-/// Of those who stay, more than half must live: else nothing could be decided any more.
+/// Fails unless more than half of the remaining voters are alive. Otherwise nothing could be committed after
+/// the removal.
 fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId) -> Result<(), ApiError> {
     let Err((alive, all)) = check_removal(&group.voters, node, |voter| members.is_alive(voter)) else {
         return Ok(());
@@ -200,7 +205,7 @@ fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId
     Err(ApiError::new(ErrorCode::NotAllowed, text))
 }
 
-/// Proposes the change, again while another one is under way, until it is `done`.
+/// Proposes a membership change until `done` returns true. Retries while another change is in progress.
 async fn change(
     shared: &Shared,
     members: &Members,

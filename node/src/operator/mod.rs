@@ -1,16 +1,19 @@
 //! Handlers for the queries and commands that a running node receives from operators and RADIUS servers.
 //!
-//! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace` serve the
-//!   support commands.
-//! * `conditions` lists the problems of this node, and `members` and `overview` answer for the whole cluster.
-//! * `health` and `exported` supply the HTTP endpoints, and `service_manager` reports the health to systemd.
-//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`engine::orders`), and
-//!   `leader_orders` passes it to the leader. `membership` adds and removes members, and `handover` moves tunnel
-//!   groups.
-//! * `turns` lets members restart one at a time, and `link_resets` attaches the XDP program in such a turn.
+//! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace`
+//!   serve the support commands.
+//! * `conditions` lists the problems of this node, and `member_rpc` and `web_queries` answer for the whole
+//!   cluster.
+//! * `health` and `prometheus` supply the HTTP endpoints, and `service_manager` reports the health to
+//!   systemd.
+//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`engine::orders`),
+//!   and `leader_commands` passes it to the leader. `membership` adds and removes members, and `handover`
+//!   moves tunnel groups.
+//! * `rolling_restart` lets members restart one at a time under a restart lock, and `link_resets` attaches
+//!   the XDP program under the same lock.
 //! * `finalization` ends the time in which an upgrade can be rolled back.
-//! * `automatic` makes the membership follow the configuration, and `role` switches a node between serving and being a
-//!   witness.
+//! * `auto_membership` makes the membership follow the configuration, and `role` switches a node between
+//!   serving and being a witness.
 
 pub mod automatic;
 mod backend;
@@ -63,9 +66,9 @@ pub use over_ip::OverIp;
 /// Where the configuration came from, so that it can be read again.
 #[derive(Clone)]
 pub struct ConfigSource {
-    /// `None`: no file.
+    /// The configuration file, or `None` if the node runs without one.
     pub file: Option<PathBuf>,
-    /// Reads it, or says what is wrong with it.
+    /// Loads the configuration, or returns its errors as text.
     pub read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
 }
 
@@ -75,12 +78,12 @@ impl std::fmt::Debug for ConfigSource {
     }
 }
 
-/// What makes a node stop.
+/// Why a node stops, and what happens to its sessions.
 #[derive(Debug)]
 pub enum Stop {
     /// Keep the sessions for the next start.
     Keep,
-    /// End all sessions properly first.
+    /// Disconnect all sessions cleanly first.
     Disconnect,
     /// The session table or a packet thread has failed.
     Broken(String),

@@ -41,7 +41,8 @@ pub struct Exchange {
     paused_until_s: AtomicU64,
 }
 
-/// Stores or copies the shared networks. To be spawned.
+/// Stores the shared networks in the table, or copies them from the other members until that is possible.
+/// Spawn it as a task.
 pub async fn keep(all: Arc<AllMembers>) {
     let shared = &all.backend.shared;
     all.backend
@@ -72,7 +73,7 @@ pub async fn keep(all: Arc<AllMembers>) {
     }
 }
 
-/// The networks that no netmask routes, because they are shared.
+/// Returns the networks that are not routed to any subscriber, because several users share them.
 pub(super) fn withheld(shared: &Shared) -> Vec<Ipv4Net> {
     shared.directory.netmasks().withheld().collect()
 }
@@ -97,7 +98,7 @@ pub(super) fn condition(shared: &Shared) -> Option<Condition> {
     Some(ConditionCode::WideNetmask.with(text))
 }
 
-/// `holdfast clear-shared-network`.
+/// Executes `holdfast clear-shared-network`.
 pub(super) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(), ApiError> {
     let shared = &backend.shared;
     let error = |code, why: &str| ApiError::new(code, format!("cannot clear {network}: {why}"));
@@ -128,7 +129,7 @@ pub(super) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(),
         return Err(error(ErrorCode::Unavailable, why));
     }
     clear_here(backend, network);
-    // The next command then sees the result.
+    // Wait for the table's thread, so that the next command sees the result.
     shared.table.ask_soon(|_| ()).await;
     Ok(())
 }
@@ -171,7 +172,7 @@ async fn copy_from(all: Arc<AllMembers>, node: NodeId) {
     }
 }
 
-/// The connected members whose release knows shared networks.
+/// Returns the connected members whose release supports shared networks.
 fn upgraded_peers(shared: &Shared) -> impl Iterator<Item = NodeId> {
     let peers = shared.members.iter().flat_map(|members| members.peers().status());
     peers.filter_map(|peer| {

@@ -1,5 +1,5 @@
-//! What this node observes about sessions, for its own operator and for the other members' (see
-//! [`crate::members::inquiries`]).
+//! Collects this node's diagnostic data on sessions, such as drops and the setup phase, for `why` on this
+//! node and on other members (see [`crate::members::inquiries`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,12 +20,13 @@ use crate::messages::{SessionOrder, TunnelOrder};
 use crate::peers::Frame;
 use crate::support::{Identity, Who};
 
-/// Sessions that one question may name.
+/// The maximum number of sessions in one query.
 pub(super) const SESSIONS_MAX: usize = 20;
-/// Calls that are asked for their user name in one search, and how many of them are reported. The answer must fit into one frame.
+/// The maximum number of calls whose user name one search queries, and the maximum number that it reports.
+/// The reply must fit into one frame.
 const CALLS_ASKED_MAX: usize = 10_000;
 const CALLS_REPORTED_MAX: usize = 100;
-/// Questions of other members that are answered at the same time.
+/// The maximum number of concurrent queries from other members.
 const ANSWERING_MAX: usize = 16;
 /// How long actors may take to answer.
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +35,7 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_millis(700);
 /// How often the drop counters are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A session's IDs as a question has them.
+/// Packs a tunnel ID and a session ID into the 32-bit form that queries use.
 pub(super) fn packed((tunnel, session): SessionIds) -> u32 {
     pack_ids(tunnel.get(), session.get())
 }
@@ -47,7 +48,7 @@ pub(super) fn unpacked(ids: u32) -> Option<SessionIds> {
     TunnelId::new((ids >> 16) as u16).zip(SessionId::new(ids as u16))
 }
 
-/// Answers the other members. To be spawned.
+/// Handles the queries of other members. Spawn it as a task.
 pub async fn serve(shared: Arc<Shared>) {
     let inbox = shared
         .members
@@ -69,7 +70,8 @@ pub async fn serve(shared: Arc<Shared>) {
     }
 }
 
-/// Samples the drop counters of all sessions, so that the time of the last drop is known. To be spawned.
+/// Periodically samples the drop counters of all sessions, to determine the time of the last drop. Spawn it
+/// as a task.
 pub async fn sample_drops(shared: Arc<Shared>) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
@@ -89,7 +91,7 @@ pub async fn sample_drops(shared: Arc<Shared>) {
     }
 }
 
-/// This node's answer to a question.
+/// Returns this node's reply to a query.
 pub(super) async fn answer(shared: &Arc<Shared>, question: &Question) -> Answer {
     let sessions = match question.who.parse() {
         Ok(who) => connecting_as(shared, &who).await,
@@ -105,7 +107,8 @@ pub(super) async fn answer(shared: &Arc<Shared>, question: &Question) -> Answer 
     Answer { sessions }
 }
 
-/// The calls of this node that are not online yet and whose user name matches, best first. The table learns a name only at the end.
+/// Returns this node's calls in setup whose user name matches, best match first. The actors are queried,
+/// because the table stores the name only at the end of the setup.
 async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
     let node = shared.clone();
     let select = move || {
@@ -224,7 +227,8 @@ async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<Sessio
     ask_actors(sessions, ask).await
 }
 
-/// For each tunnel whose peer is overdue, the number of unacknowledged control messages.
+/// Returns the number of unacknowledged control messages for each tunnel whose peer is late in acknowledging
+/// them.
 async fn overdue(shared: &Shared, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
     let ask = |tunnel, answer| {
         let order = TunnelOrder::Describe(answer);
@@ -242,7 +246,7 @@ async fn overdue(shared: &Shared, tunnels: BTreeSet<TunnelId>) -> BTreeMap<Tunne
     stuck.map(|(tunnel, (_, count))| (tunnel, count)).collect()
 }
 
-/// The answers of those actors that answer in time.
+/// Queries the actors, and returns the replies that arrive in time.
 async fn ask_actors<K: Copy + Ord, T>(actors: Vec<K>, ask: impl Fn(K, oneshot::Sender<T>)) -> BTreeMap<K, T> {
     let mut asked = Vec::new();
     for actor in actors {

@@ -7,19 +7,20 @@ use crate::io::SocketGroup;
 
 const LOG_TARGET: &str = "holdfast::operator::over_ip";
 
-/// What became of the sockets at start-up.
+/// The result of opening the raw sockets at start-up.
 #[derive(Debug)]
 pub enum OverIp {
-    /// The configuration did not need them.
+    /// The configuration did not need the sockets.
     Unused,
-    /// All shards have them.
+    /// The sockets are open for all shards.
     Open,
-    /// The node runs without them.
+    /// Opening failed, and the node runs without the sockets.
     Failed(io::Error),
 }
 
 impl OverIp {
-    /// A failure does not stop the node, because L2TP over UDP works without these sockets.
+    /// Opens the sockets if the configuration needs them. A failure does not stop the node, because L2TP over
+    /// UDP works without them.
     pub fn open(config: &Config, sockets: &mut SocketGroup) -> Self {
         if !config.uses_ip_transport() {
             return Self::Unused;
@@ -33,7 +34,7 @@ impl OverIp {
         opened
     }
 
-    /// For `holdfast status`.
+    /// Returns the warning for `holdfast status` if the sockets are needed but not open.
     pub fn warning(&self, config: &Config) -> Option<String> {
         let cause = match self {
             Self::Unused => "restart this node to open its sockets".to_owned(),

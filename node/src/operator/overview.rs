@@ -1,5 +1,5 @@
-//! What the HTTP API and the console need beyond the control socket's requests: the problems and the events of the
-//! whole cluster, and single sessions and pages of search results.
+//! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
+//! events of the whole cluster, single sessions, and pages of search results.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::names;
 use crate::service::ranking::Ranking;
 use crate::table::Common;
 
-/// The console's search reports more matches than this as "at least".
+/// The console's search stops counting at this many matches, and reports "at least".
 const SEARCH_COUNTED: usize = 2_000;
 
 /// Something that happened to a call.
@@ -27,11 +27,11 @@ const SEARCH_COUNTED: usize = 2_000;
 pub enum CallChange {
     Online(Box<SessionInfo>),
     Ended(Box<PastCall>),
-    /// The reader was too slow for so many.
+    /// This many events were lost because the reader was too slow.
     Missed(u64),
 }
 
-/// The logins and the ended calls of the whole cluster.
+/// A stream of the logins and ended calls of the whole cluster.
 #[derive(Debug)]
 pub struct CallChanges {
     backend: Arc<NodeBackend>,
@@ -39,7 +39,7 @@ pub struct CallChanges {
 }
 
 impl AllMembers {
-    /// This node.
+    /// Returns the backend of this node.
     pub fn backend(&self) -> &Arc<NodeBackend> {
         &self.backend
     }
@@ -55,7 +55,7 @@ impl AllMembers {
         let (_, mut all) = conditions::of_node(&backend.shared, &backend.process);
         if backend.shared.members.is_some() {
             let cluster = backend.cluster(ClusterOrder::Show).await?;
-            // Those of this node are in the list already.
+            // Skip this node's own conditions, which are already in the list.
             all.extend(cluster.conditions.into_iter().filter(|it| it.node == 0));
             let is_alive = |id| {
                 cluster
@@ -71,7 +71,7 @@ impl AllMembers {
         Ok(all)
     }
 
-    /// The changes from now on.
+    /// Subscribes to future logins and ended calls.
     pub fn follow_calls(&self) -> CallChanges {
         CallChanges {
             backend: self.backend.clone(),
@@ -170,7 +170,7 @@ impl NodeBackend {
 }
 
 impl CallChanges {
-    /// `None` when the node stops.
+    /// Waits for the next event. Returns `None` when the node stops.
     pub async fn next(&mut self) -> Option<CallChange> {
         let NodeBackend { shared, process, .. } = &*self.backend;
         Some(match self.events.recv().await {

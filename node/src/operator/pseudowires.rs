@@ -14,7 +14,7 @@ use crate::support::words;
 use crate::table::circuits::{CircuitStatus, TrunkFaults};
 use crate::table::directory::SessionFacts;
 
-/// The pseudowires of the configuration, in its order.
+/// Returns the status of all pseudowires, in the order of the configuration.
 pub fn all(shared: &Shared, checkpoint: &Checkpoint, elapsed_ms: u64) -> Vec<EthernetInfo> {
     let config = shared.config.load();
     config
@@ -39,7 +39,7 @@ pub fn warnings(shared: &Shared) -> Vec<String> {
     faults.map(text).collect()
 }
 
-/// One pseudowire.
+/// Returns the status of one pseudowire.
 pub fn info(
     shared: &Shared,
     checkpoint: &Checkpoint,
@@ -93,7 +93,7 @@ pub fn info(
     info
 }
 
-/// Why an open session carries no frames, if that is so.
+/// Returns the reason why an open session carries no frames, or `None` if it works.
 fn why_silent(
     shared: &Shared,
     wire: &PseudowireConfig,
@@ -150,7 +150,8 @@ fn why_closed(shared: &Shared, config: &Config, wire: &PseudowireConfig, status:
     std::iter::once(now.to_owned()).chain(causes).collect()
 }
 
-/// The usual texts speak of LACs, sites and subscribers.
+/// Describes a reason for a pseudowire. The standard texts refer to LACs, sites and subscribers instead of
+/// the peer.
 fn cause(reason: &Reason) -> String {
     let text = match reason.why() {
         Why::SiteCleared | Why::LacCleared | Why::SiteRefused => "the peer ended or refused the session",

@@ -1,4 +1,4 @@
-//! Answers the requests for the measurements of lines and LACs.
+//! Answers the requests for the loss, latency and throughput of subscriber lines and LACs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,16 +22,17 @@ use crate::names;
 use crate::quality::episodes::{self, Episode};
 use crate::quality::{Bin, Found, Key, Quality, Range, Series, Width, of_line};
 
-/// The bins that begin within this time are recent.
+/// The time window of the "recent" values: the bins that start within this many seconds.
 const RECENT_S: u64 = 300;
-/// How far `why` looks back.
+/// The time window that `why` examines.
 const WHY_S: u64 = 25 * 3_600;
-/// A user with more series shares a login among many lines, which are never joined.
+/// The maximum number of a user's series that are joined into one. More series mean that many lines share the
+/// login, and such lines are never joined.
 const JOINED_MAX: usize = 8;
-/// Lines of one user in an export.
+/// The maximum number of lines of one user in an export.
 const EXPORTED_MAX: usize = 100;
 
-/// The worst lines of a LAC that are listed.
+/// The length of the list of a LAC's worst lines.
 const WORST_MAX: usize = 10;
 
 /// The loss and latency by which a session is ranked, and its packed IDs.
@@ -92,7 +93,7 @@ pub async fn series(
     Ok(report(&series, width, &found))
 }
 
-/// What `why` says about the line of a session. `None` if nothing has been recorded.
+/// Returns the line quality of a session for `why`, or `None` if nothing has been recorded.
 pub async fn of_session(
     shared: &Shared,
     quality: &Arc<Quality>,
@@ -132,7 +133,8 @@ pub fn worst_here(shared: &Shared, name: &str) -> Result<Vec<RankedLine>, ApiErr
     Ok(lines)
 }
 
-/// The worst of the lines that the members have named, with the same figures as `why` shows.
+/// Selects the worst of the lines that the members have reported, and adds the same measurements that `why`
+/// shows.
 pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<RankedLine>) -> Vec<WorstLine> {
     named.sort_unstable_by_key(|line| Reverse(*line));
     let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
@@ -167,7 +169,7 @@ pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<Ranke
     lines
 }
 
-/// All series of a user, and whether there are more.
+/// Returns the series of a user, and whether some were omitted because of the limit.
 pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
     let (mut reports, mut has_more) = (Vec::new(), false);
     for width in [Width::Fine, Width::Hour] {
@@ -187,7 +189,7 @@ pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, 
     (reports, has_more)
 }
 
-/// The connected LACs, with their recent figures.
+/// Returns the connected LACs with their recent measurements.
 pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
     let range = Range {
         keys: Key::LACS,
@@ -219,7 +221,7 @@ pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
             tunnels: lac.tunnels.len() as u64,
             sessions,
             loss_percent: recent.loss_percent(),
-            // In the bin in which the prober changes, both nodes count a line.
+            // If the probing node changes during a bin, both nodes count the line.
             lossy_lines: recent.lossy_lines.map(|lines| lines.min(sessions)),
             latency_mean_us: recent.latency_mean_us,
             down_bits_per_second: rates.map(|[down, _]| down),
@@ -229,7 +231,8 @@ pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
     connected(shared).into_iter().map(info).collect()
 }
 
-/// Each node reports what it has forwarded and measured itself. Every profile has its series from the start.
+/// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
+/// its series even before it has traffic.
 pub fn metrics(out: &mut Exposition, shared: &Shared, quality: &Quality) {
     let mut all = quality.totals();
     for lac in &shared.config.load().lacs {
@@ -333,7 +336,7 @@ async fn last_measured(
     Ok(newest.map_or_else(|| Key::of_line(user, b""), |(key, _)| *key))
 }
 
-/// By host name and address.
+/// Returns the connected LACs, keyed by host name and address.
 fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
     let mut lacs = BTreeMap::new();
     shared.directory.for_each_tunnel(|id, facts| {
@@ -351,7 +354,7 @@ fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
     lacs
 }
 
-/// The series and the tunnels of the LAC or `[[lac]]` with this name.
+/// Returns the series key and the tunnels of the LAC or `[[lac]]` with this name.
 fn lac(shared: &Shared, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
     if shared.config.load().lac_named(name).is_some() {
         let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);

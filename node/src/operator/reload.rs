@@ -25,10 +25,12 @@ use crate::watchers::too_early;
 
 const LOG_TARGET: &str = "holdfast::operator::reload";
 
-/// Carries a reload out. Sessions that are up keep what they have; users, secrets and limits count from their next use.
+/// Applies a reloaded configuration. Established sessions keep their settings. Users, secrets and limits
+/// apply from their next use.
 ///
 /// # Errors
-/// Why the members of the file cannot be those of a cluster that runs; nothing has changed then.
+/// The file's member list conflicts with the running cluster, or the file removes a filter that is in use.
+/// Nothing has changed in that case.
 pub fn apply(
     shared: &Shared,
     filters: &ArcSwap<Filters>,
@@ -138,7 +140,8 @@ fn configure_pools(shared: &Shared, config: &Config) {
     prefixes.set_same_user(SameUser::of(config));
 }
 
-/// Takes another certificate in the same file. What is to be said of it, if anything.
+/// Loads the node's certificate again. Returns a message for the reload report if it has changed or cannot be
+/// used.
 fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String, String>> {
     match members.peers().renew(config.cluster.as_ref()?) {
         Ok(true) => Some(Ok(
@@ -168,7 +171,8 @@ fn log_report(report: &ReloadReport) {
     }
 }
 
-/// A filter that would be gone while sessions have it: nothing of theirs would pass.
+/// Returns an error message if `config` removes a filter that sessions still use. All traffic of those
+/// sessions would be dropped.
 fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
     let running = shared.config.load();
     let known: HashSet<&str> = running
@@ -205,7 +209,8 @@ fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
     ))
 }
 
-/// What is wrong with the members as they would be, `own` being this node: who `stays` in the Raft group must stay in the list.
+/// Returns an error message if the new member list is invalid. `own` is this node. A node for which `stays`
+/// is true is still in the Raft group, and must stay in the list.
 fn contradiction(
     own: NodeId,
     running: &[MemberConfig],
@@ -222,7 +227,7 @@ fn contradiction(
              of the cluster: restore the section, or run \"holdfast cluster remove {id}\" first"
         ));
     }
-    // The file's own addresses differ from each other; that of this node may not be in use yet.
+    // The addresses in the file are distinct, but this node keeps its old address until it restarts.
     let of_own = &members.iter().find(|member| member.id == own)?.address;
     let taken = members
         .iter()

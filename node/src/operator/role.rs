@@ -15,14 +15,16 @@ use crate::members::Members;
 
 const LOG_TARGET: &str = "holdfast::operator::role";
 
-/// How often it looks: what is handed over may come back from a node that does not know yet.
+/// How often the role and the owned groups are checked. A node that has not seen the new role yet may hand
+/// groups back.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long files may differ: a platform takes up to two minutes to bring them to all.
+/// How long to wait for the members' configuration files to agree. A platform can take two minutes to update
+/// them all.
 const AGREEMENT: Duration = Duration::from_secs(180);
-/// After a hand-over that did not succeed.
+/// The delay after a failed handover.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// To be spawned; ends with the node.
+/// Applies role changes for as long as the node runs. Spawn it as a task.
 pub async fn follow(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     let node = shared.config.load().node.id;
@@ -66,8 +68,9 @@ pub async fn follow(shared: Arc<Shared>) {
     }
 }
 
-/// Until the others have the same `[[member]]`s: whoever does not know who serves would send tunnels back, or elsewhere. One with an older program
-/// learns it at its next start, so it is not waited for without end.
+/// Waits until the other members have the same `[[member]]` sections. A member with outdated roles would move
+/// the tunnels back, or to the wrong node. The wait is limited, because an older release applies the change
+/// only at its next start.
 async fn await_agreement(members: &Members) {
     let until = Instant::now() + AGREEMENT;
     let differs = |node: &NodeId| members.agreements().has_other_members(*node);

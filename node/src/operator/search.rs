@@ -13,21 +13,21 @@ use crate::lns::kind::SessionKind;
 use crate::support::{Identity, Match, Who};
 use crate::table::identity;
 
-/// Sessions that one search returns.
+/// The maximum number of sessions that one search returns.
 pub(super) const FOUND_MAX: usize = 100_000;
 
-/// A session with its row.
+/// A session's IDs and its row.
 pub(super) type There = (SessionIds, Arc<SessionRow>);
 
 /// The user names of calls that are not online yet, by [`packed`] IDs.
 pub(super) type Names = HashMap<u32, Vec<u8>>;
 
-/// The sessions that match best, as [`ordered`] leaves them.
+/// Returns the sessions that match best, sorted and limited by [`ordered`].
 pub(super) fn best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
     ordered(all_best(shared, who, names))
 }
 
-/// The same without an order or a limit.
+/// Returns all sessions with the best match quality, unsorted.
 pub(super) fn all_best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
     let mut found = Match::BEST_FIRST
         .into_iter()
@@ -35,14 +35,14 @@ pub(super) fn all_best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> 
     found.find(|found| !found.is_empty()).unwrap_or_default()
 }
 
-/// The first [`FOUND_MAX`] sessions: those that are online, then the newest.
+/// Sorts the sessions, online first and then newest first, and keeps the first [`FOUND_MAX`].
 pub(super) fn ordered(mut found: Vec<There>) -> Vec<There> {
     found.sort_by_cached_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
     found.truncate(FOUND_MAX);
     found
 }
 
-/// The sessions that match exactly this well, or whose LAC does.
+/// Returns the sessions that match with exactly this quality, or whose LAC does.
 pub(super) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match) -> Vec<There> {
     let lookup = who.lookup(quality);
     if lookup.is_empty() {
@@ -67,7 +67,7 @@ fn tunnels(shared: &Shared, who: &Who, quality: Match) -> BTreeSet<TunnelId> {
     })
 }
 
-/// Everything by which a session can be found, except its LAC.
+/// Returns the searchable fields of a session, except its LAC.
 pub(super) fn identity<'a>(ids: SessionIds, row: &'a SessionRow, names: &'a Names) -> Identity<'a> {
     let stored = identity::of_session(row);
     Identity {

@@ -7,10 +7,10 @@ use super::health::Watched;
 use crate::http::Pages;
 use crate::io::service_manager;
 
-/// How often it is looked; several times within any sensible watchdog.
+/// How often the health is checked. This is several times within any reasonable watchdog timeout.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// To be spawned; ends with its task.
+/// Reports the node's health to the service manager. Never returns, so spawn it as a task.
 pub async fn keep(watched: Arc<Watched>) {
     let is_watched = service_manager::watchdog().is_some();
     let mut said = String::new();

@@ -20,7 +20,8 @@ use crate::support::LineIds;
 use crate::table::{forwarding, reach};
 use crate::watchers::path_mtu;
 
-/// Of a session that is there. `now`: table time and elapsed time of the table, in milliseconds.
+/// Builds the report on a session. The last argument is the table's time and its elapsed time, in
+/// milliseconds.
 pub fn tell(
     shared: &Shared,
     checkpoint: &Checkpoint,
@@ -161,7 +162,7 @@ const fn config_method(method: holdfast_ppp::AuthMethod) -> config::AuthMethod {
     }
 }
 
-/// Such as `shops at 192.0.2.7:1701`.
+/// Describes the next LNS of a switched session, such as `shops at 192.0.2.7:1701`.
 fn onward(onward: &Onward) -> String {
     let endpoint = onward.endpoint.as_ref().and_then(SocketAddress::to_std);
     match endpoint {

@@ -10,7 +10,7 @@ use crate::lns::kind::SessionKind;
 use crate::lns::{ipv6, rows};
 use crate::support::words;
 
-/// The lines that the configuration has, in its order.
+/// Returns the status of all sites, in the order of the configuration.
 pub fn tell(shared: &Shared, elapsed_ms: u64) -> Vec<SiteInfo> {
     let (config, callable) = (shared.config.load(), CallableTunnels::default());
     config
@@ -20,7 +20,7 @@ pub fn tell(shared: &Shared, elapsed_ms: u64) -> Vec<SiteInfo> {
         .collect()
 }
 
-/// Whether the site is reached, by a line of whichever end.
+/// Returns whether the site is connected, regardless of which end dialled.
 pub fn is_reached(info: &SiteInfo) -> bool {
     matches!(info.state.as_str(), "up" | "called")
 }

@@ -8,7 +8,7 @@ use crate::history::Record;
 use crate::names;
 use crate::support::{Identity, Key, LineIds};
 
-/// A call that matches.
+/// A call that matches the search.
 pub(super) enum Call<'a> {
     Online(Identity<'a>),
     Connecting(Identity<'a>),
@@ -23,7 +23,7 @@ impl Call<'_> {
         }
     }
 
-    /// Online first, then connecting, then the newest.
+    /// Returns the sort key: online first, then connecting, then past calls from newest to oldest.
     fn order(&self) -> (u8, Reverse<u64>) {
         match self {
             Self::Online(_) => (0, Reverse(0)),
@@ -52,7 +52,7 @@ impl Call<'_> {
     }
 }
 
-/// The first `most` subscribers that these calls belong to, and how many there are.
+/// Returns the first `most` subscribers that these calls belong to, and the total number of subscribers.
 pub(super) fn of(mut calls: Vec<Call<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
     calls.sort_by_key(Call::order);
     let (mut named, mut places) = (HashSet::with_capacity(calls.len()), Vec::new());

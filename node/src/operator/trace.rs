@@ -19,20 +19,20 @@ use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::support::{TraceEvent, WATCHES_MAX, Who};
 
-/// Lines that may wait for the operator; more are dropped.
+/// The maximum number of trace lines queued for the operator. Further lines are dropped.
 const WAITING: usize = 4_096;
-/// How often the others are told.
+/// How often the trace request is resent to the other members.
 const REPEAT: Duration = Duration::from_secs(5);
-/// The longest trace.
+/// The maximum duration of a trace.
 const TIME_MAX: Duration = Duration::from_secs(3_600);
-/// Sessions whose packets are copied at once; a trace of more is refused.
+/// The maximum number of sessions in a packet trace. A trace that matches more is refused.
 const SESSIONS_MAX: usize = 16;
-/// How often it is looked whose sessions are there now.
+/// How often the set of traced sessions is updated.
 const LOOK: Duration = Duration::from_secs(1);
-/// Sessions that come meanwhile make it sooner, but not sooner than after this.
+/// A new session triggers an earlier update, but updates are at least this far apart.
 const LOOK_MIN: Duration = Duration::from_millis(50);
 
-/// Begins one; it ends with its time, or when nobody listens any more.
+/// Starts a trace. It ends after `time`, or when the receiver is dropped.
 pub fn begin(
     shared: &Arc<Shared>,
     who: &str,
@@ -124,7 +124,7 @@ async fn ask_others(shared: &Shared, number: u64, who: &str, with_packets: bool)
     }
 }
 
-/// Sends what operators at other members trace. To be spawned.
+/// Sends trace lines to the members on which the traces were started. Spawn it as a task.
 pub async fn serve(shared: Arc<Shared>) {
     let (Some(members), Some(mut outbox)) = (&shared.members, shared.table.published().tracer.outbox())
     else {
@@ -136,7 +136,8 @@ pub async fn serve(shared: Arc<Shared>) {
     }
 }
 
-/// Has the packet threads copy what is to be shown, and shows it. To be spawned.
+/// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
+/// a task.
 pub async fn serve_packets(shared: Arc<Shared>) {
     let tap = shared.dataplane.tap();
     let Some(mut copies) = tap.copies() else { return };
@@ -161,7 +162,8 @@ pub async fn serve_packets(shared: Arc<Shared>) {
     }
 }
 
-/// The sessions that are there now of those whose packets somebody wants to see, if this node may show them.
+/// Returns the active sessions that match a packet trace, or `None` if there is no such trace or packet
+/// tracing is disabled.
 async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
     let tracer = &shared.table.published().tracer;
     if !tracer.is_active() || !shared.config.load().history.trace_packets {

@@ -1,5 +1,5 @@
-//! What a member does so that its Ethernet pseudowires outlive it or its trunk: it tells the others which hosts are behind
-//! them, and hands them over to a member that can use the trunk.
+//! Failover of Ethernet pseudowires. A member reports the MAC addresses behind its pseudowires to the others,
+//! and hands the pseudowires over if its trunk fails.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,8 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Everything is reported again after this long, for a member that has missed a report.
 const REPEAT: Duration = Duration::from_secs(10);
 
-/// Reports this node's trunks and hosts, and takes the hosts that others report. To be spawned.
+/// Reports this node's trunk state and learned MAC addresses, and applies those that other members report.
+/// Spawn it as a task.
 pub async fn report(shared: Arc<Shared>) {
     let (mut reported, mut repeat_at) = (Default::default(), Duration::ZERO);
     loop {
@@ -77,7 +78,7 @@ pub async fn report(shared: Arc<Shared>) {
     }
 }
 
-/// Hands over the groups whose pseudowires another member can serve better. To be spawned.
+/// Hands over the groups whose pseudowires another member can serve better. Spawn it as a task.
 pub async fn hand_over(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     loop {
@@ -86,7 +87,7 @@ pub async fn hand_over(shared: Arc<Shared>) {
         let Some(view) = view.filter(|view| view.own.0.values().any(|faults| !faults.is_empty())) else {
             continue;
         };
-        // A member that is worse off than this one would have to hand the groups back at once.
+        // A member that is less healthy than this one would have to hand the groups back immediately.
         let me = shared.table.published().me();
         let fit = members.fit(view.others.keys().copied().chain([me]).collect());
         let moves = trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit);

@@ -1,5 +1,5 @@
-//! Coordinates rolling restarts. A member asks the leader for its turn before it stops, and gets its share of the
-//! tunnels back when it returns.
+//! Coordinates rolling restarts. A member gets the restart lock (its "turn") from the leader before it stops,
+//! and takes its share of the tunnels back when it returns.
 
 use std::fs;
 use std::path::Path;
@@ -19,19 +19,21 @@ use crate::members::reclaim::{Reclaim, ShareAmong};
 
 const LOG_TARGET: &str = "holdfast::operator::turns";
 
-/// A leader that has not answered by then runs an older program, or is about to be one no longer.
+/// How long to wait for the leader. A leader that does not reply in time runs an older release, or is losing
+/// the leadership.
 const ANSWER: Duration = Duration::from_secs(5);
-/// With `[cluster] automatic` whoever comes back without having been told to stop has its share after so long, so that one that comes and goes
-/// disturbs nobody.
+/// With `[cluster] automatic`, a node that returns after an unplanned stop waits this long before it takes
+/// its share, so that a flapping node causes no disruption.
 const STEADY: Duration = Duration::from_secs(60);
-/// In the data folder of a node that is to have its share as soon as it is there: it was stopped in its turn, or is new.
+/// Marker file in the data directory: the node takes its share right after it starts, because its stop was
+/// planned or it is new.
 const MARK: &str = "stopped-in-turn";
-/// In that of a node that was stopped without any tunnels, since somebody had drained it.
+/// Marker file: the node was drained when it stopped, and stays drained.
 const EMPTY: &str = "stopped-empty";
-/// In that of a node that is to have its share once it has been steady for [`STEADY`]: it has none yet, and nobody drained it.
+/// Marker file: the node takes its share after [`STEADY`]. It has no groups yet, but was not drained.
 const WAITS: &str = "waits-for-share";
 
-/// Has this node's turn come, or says what it has to wait for.
+/// Acquires the restart lock for this node. The error explains what the node must wait for.
 pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     let me = shared.config.load().node.id;
     let not_yet = |text: String| ApiError::new(ErrorCode::NotYet, text);
@@ -44,7 +46,7 @@ pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     }
     let leader = match leader_orders::leader(shared).await {
         Ok(leader) => leader,
-        // Nobody needs a node that forwards nothing any more.
+        // An isolated node no longer forwards, so it can stop at any time.
         Err(_) if members.is_isolated() => return Ok(()),
         Err(_) => {
             let text = "the cluster has no leader; see \"holdfast cluster status\"";
@@ -59,13 +61,14 @@ pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     match judged {
         Some(Ok(_)) => {}
         Some(Err(error)) if error.code == ErrorCode::NotYet => return Err(error),
-        // What is seen from here has to do.
+        // This node is the leader, or the leader did not reply. Decide from the local view.
         None | Some(Err(_)) => judge(shared, members, me)?,
     }
     Ok(())
 }
 
-/// Takes or renews the turn for a link reset. Unlike a restart, that can always wait, so only the leader's answer counts.
+/// Acquires or renews the restart lock for a link reset. Unlike a restart, a link reset can always wait, so
+/// only the leader may grant it.
 pub(super) async fn ask_leader(shared: &Shared, members: &Members) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
     let no_leader = |_| ApiError::new(ErrorCode::NotYet, "the cluster has no leader");
@@ -79,16 +82,16 @@ pub(super) async fn ask_leader(shared: &Shared, members: &Members) -> Result<(),
         .map(drop)
 }
 
-/// Whoever stops soon wants its share back then. Done before it is known when that will be, for a host that goes down does not wait for ever. A
-/// drained node is to stay empty.
+/// Writes the marker file that makes this node take its share back after the restart, or stay drained. This
+/// happens before the lock is granted, because a host shutdown does not wait indefinitely.
 fn leave_mark(shared: &Shared, members: &Members) {
     let config = shared.config.load();
     let folder = &config.node.data_dir;
     let is_empty =
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
-    // It may be one no longer when it is back.
+    // A witness is not marked as drained, because it may be a serving node after the restart.
     if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITS).exists() {
-        // Should this fail, an automatic member is given its share all the same.
+        // If this fails, an automatic member takes its share despite the drain.
         let _ = fs::write(folder.join(EMPTY), "");
         return;
     }
@@ -96,7 +99,7 @@ fn leave_mark(shared: &Shared, members: &Members) {
     expect_share(folder);
 }
 
-/// Has the node that begins with this data folder next get its share of the tunnels as soon as it is there.
+/// Writes the marker file that makes the node take its share of the tunnels right after its next start.
 pub fn expect_share(data_dir: &Path) {
     if let Err(error) = fs::write(data_dir.join(MARK), "") {
         tracing::warn!(
@@ -107,14 +110,15 @@ pub fn expect_share(data_dir: &Path) {
     }
 }
 
-/// As the leader.
+/// Grants the restart lock to `node`, or returns the reason to wait. This normally runs on the leader.
 pub fn judge(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let term = shared.table.published().status().term;
     let judged = members.take_turn(node, term, clock::since_boot());
     judged.map_err(|text| ApiError::new(ErrorCode::NotYet, text))
 }
 
-/// A node that was stopped in its turn and is back gets its share of the groups; an automatic member always. To be spawned.
+/// Takes this node's share of the groups after a planned restart. An automatic member also does so after an
+/// unplanned one. Spawn it as a task.
 pub async fn come_back(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load_full();
@@ -133,7 +137,8 @@ pub async fn come_back(shared: Arc<Shared>) {
     take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
 }
 
-/// Tries until this node has it. Of a member that somebody looks after it is given up some time.
+/// Retries until this node has its share of the groups. Without `[cluster] automatic`, gives up after a
+/// timeout.
 pub async fn take_share(shared: &Shared, members: &Members) {
     take_share_as(shared, members, false).await;
 }

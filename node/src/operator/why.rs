@@ -39,7 +39,8 @@ pub(super) fn meant(who: &str) -> Result<Who, ApiError> {
         .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
 }
 
-/// Searches the current sessions and the history, and asks the nodes about what it finds.
+/// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
+/// of the sessions.
 pub async fn tell(
     shared: &Arc<Shared>,
     process: &Arc<Process>,
@@ -52,7 +53,7 @@ pub async fn tell(
         blocking(move || look(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
     diagnosis::add(shared, process, &mut report.sessions).await;
     diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
-    // With a name it is another user's call, or it would have matched.
+    // If the call has a user name by now, it belongs to another user. Otherwise it would have matched.
     report.unnamed_session.take_if(|session| !session.user.is_empty());
     Ok(report)
 }
@@ -74,7 +75,7 @@ pub(super) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Nam
     Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
 }
 
-/// All that is kept of a user.
+/// Returns all stored data about a user.
 pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
     let user = names::bytes(user);
     let (series, series_more) = super::quality::export(&process.quality, &user).await;
@@ -123,7 +124,8 @@ fn unreadable(error: io::Error) -> ApiError {
     ApiError::new(ErrorCode::Internal, text)
 }
 
-/// The sessions and the past calls that match best. `is_configured`: the text names a site or a pseudowire.
+/// Returns the sessions and past calls that match best. `is_configured` is true if the text names a site or a
+/// pseudowire.
 fn best(
     shared: &Shared,
     history: &mut Reader,
@@ -237,7 +239,7 @@ fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
     shared.directory.select(1, is_meant).pop()
 }
 
-/// Whether a LAC that was turned away has established a tunnel since.
+/// Returns whether a LAC that was rejected has since established a tunnel.
 fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
     let serves = |tunnel: &TunnelFacts| {
         let is_same = Some(tunnel.peer.ip()) == lac.lac_address()
@@ -247,10 +249,11 @@ fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
     !shared.directory.tunnels_where(serves).is_empty()
 }
 
-/// What keeps the nodes that serve these sessions from working; without sessions, what keeps this node from working.
+/// Returns the problems of the nodes that serve these sessions, or those of this node if there are no
+/// sessions.
 fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> Vec<String> {
     let me = shared.config.load().node.id;
-    // A frozen node does not know who owns a session now.
+    // A frozen node's ownership information is outdated.
     let is_frozen = shared.table.published().frozen().is_some();
     let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
@@ -265,7 +268,8 @@ fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> V
         .collect()
 }
 
-/// What any member lacks for this subscriber: a filter of the sessions, or without a session, anything for a login.
+/// Returns the missing resources on any member that affect this subscriber: a filter that the sessions use
+/// or, without a session, anything that a login needs.
 fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
     let config = shared.config.load();
     let nodes: BTreeSet<NodeId> = config
@@ -286,7 +290,7 @@ fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
     nodes.into_iter().flat_map(of_node).collect()
 }
 
-/// What the other nodes that serve these sessions cannot reach.
+/// Returns a warning for each other owner of these sessions that has no route to the core or the LACs.
 fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
     let Some(members) = &shared.members else {
         return Vec::new();
@@ -308,7 +312,7 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
     others.filter_map(told).collect()
 }
 
-/// Has all members delete what they keep of a user.
+/// Deletes a user's stored data on all members.
 pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError> {
     let name = &names::bytes(user)[..];
     if name.is_empty() {
@@ -373,7 +377,7 @@ pub(super) fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> 
     move |(ids, row)| session_info::tell(shared, &process.checkpoint, *ids, row, now)
 }
 
-/// The sessions of one user, `most` at the most.
+/// Returns up to `most` sessions of one user.
 fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
     let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
     let term = [Term::name(name)];

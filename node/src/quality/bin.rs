@@ -8,7 +8,7 @@ use crate::dataplane::probe::{Echoes, Reading};
 const TIME_UNIT_US: u64 = 10;
 const FIELDS: usize = 16;
 
-/// The length of a bin.
+/// The duration of a bin: 100 seconds or one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Width {
     Fine,
@@ -29,12 +29,13 @@ impl Width {
     }
 }
 
-/// See the module. Arrays have the downstream direction first.
+/// The measurements of one line or LAC in one time interval. Arrays have the downstream direction first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bin {
     /// For how long the line was online and observed.
     pub seconds: u64,
-    /// Those of them in which the observer was not the owner. Owners follow each other, and other observers overlap.
+    /// The part of `seconds` that only nodes other than the owner observed. The times of successive owners
+    /// add up, whereas those of other nodes overlap.
     pub foreign_seconds: u64,
     pub probes: u64,
     pub lost: u64,
@@ -45,7 +46,8 @@ pub struct Bin {
     pub bytes: [u64; 2],
     /// Packets that the rate limit has dropped.
     pub drops: [u64; 2],
-    /// Of a LAC: the lines with a loss figure, and those of them that [are lossy](Self::is_lossy).
+    /// For a LAC: the number of lines with a loss measurement, and how many of them [are
+    /// lossy](Self::is_lossy).
     pub lines: u64,
     pub lossy_lines: u64,
     pub ignores_echoes: bool,
@@ -96,7 +98,7 @@ impl Bin {
         }
     }
 
-    /// Adds what another node has seen in the same period.
+    /// Adds another node's measurements of the same period.
     pub fn beside(self, other: Self) -> Self {
         let sum = |of: fn(&Self) -> u64| of(&self).saturating_add(of(&other));
         let timed = [self, other].into_iter().filter(|bin| bin.replies > 0);
@@ -153,7 +155,7 @@ impl Bin {
             .for_each(|field| encode_varint(field, out));
     }
 
-    /// Skips the fields that a later release adds.
+    /// Decodes a bin, and skips any fields that a later release has added.
     pub(super) fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let (mut mask, mut fields) = (decode_varint(bytes).ok()?, [0; u64::BITS as usize]);
         while mask != 0 {
@@ -208,7 +210,7 @@ pub(super) mod tests {
         bin.bytes.map(|bytes| bytes * 8 / bin.seconds)
     }
 
-    /// A whole fine bin with this loss in percent and this round-trip time.
+    /// Returns a full 100-second bin with this loss in percent and this round-trip time.
     pub fn bin(lost: u64, milliseconds: u64) -> Bin {
         let us = milliseconds * 1_000;
         Bin {

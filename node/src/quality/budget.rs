@@ -1,4 +1,4 @@
-//! Slows probing down when it takes more CPU time than it may. This module does no I/O.
+//! Slows probing down when it exceeds its CPU budget. This module does no I/O.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ const SMOOTHING: f64 = 0.25;
 /// Probing speeds up again only if it would then use less than this share of the budget.
 const HEADROOM: f64 = 0.8;
 
-/// See the module.
+/// Tracks the CPU time of probing, and derives the slowdown factor.
 #[derive(Debug)]
 pub struct Budget {
     /// The cores that probing would use without a slowdown.

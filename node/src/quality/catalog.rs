@@ -1,8 +1,10 @@
-//! Which files a node has, and which of them are read, merged or deleted. This module does no I/O.
+//! The list of a node's measurement files, and the rules for which are read, merged or deleted. This module
+//! does no I/O.
 //!
-//! A node writes a *part* every 100 seconds. After the hour, the parts are merged into one file of fine bins and one of
-//! hourly bins. Each file has a serial number, and a merged file contains all parts up to its own number. A crash during a
-//! merge, or a part that arrives late, therefore never makes a bin count twice.
+//! A node writes a *part* every 100 seconds. After the hour, the parts are merged into one file of fine
+//! (100-second) bins and one of hourly bins. Each file has a serial number, and a merged file contains all
+//! parts up to its own number. A crash during a merge, or a part that arrives late, therefore never makes a
+//! bin count twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +15,7 @@ use super::Width;
 
 const HOUR_S: u64 = Width::Hour.seconds();
 
-/// The measurements of one node in one hour.
+/// Identifies the measurements of one node in one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Slice {
     /// The start of the hour, in seconds since 1970.
@@ -26,7 +28,7 @@ pub struct Slice {
 pub struct Name {
     pub slice: Slice,
     pub serial: u64,
-    /// `None` for a part.
+    /// The bin width of a merged file, or `None` for a part.
     pub merged: Option<Width>,
 }
 
@@ -44,7 +46,7 @@ pub struct Retention {
     pub hourly_s: u64,
 }
 
-/// See the module.
+/// The measurement files on this node.
 #[derive(Debug, Default)]
 pub struct Catalog(pub BTreeMap<Name, Entry>);
 
@@ -97,7 +99,8 @@ impl Retention {
         }
     }
 
-    /// For the bins of a width, or for a part, which feeds both.
+    /// Returns the retention time for a bin width. A part (`None`) has the longer time, because it is merged
+    /// into both widths.
     pub fn seconds(self, width: Option<Width>) -> u64 {
         match width {
             Some(Width::Fine) => self.fine_s,
@@ -121,7 +124,7 @@ impl Catalog {
         self.0.keys().map(|name| name.slice).collect()
     }
 
-    /// The files that together have each bin of a slice once.
+    /// Returns the files that together contain each bin of `slice` exactly once.
     pub fn sources(&self, slice: Slice, width: Width) -> Vec<Name> {
         let merged = self.files(slice).rfind(|name| name.merged == Some(width));
         let is_later =
@@ -153,8 +156,8 @@ impl Catalog {
         self.0.keys().copied().filter(|name| !is_needed(*name)).collect()
     }
 
-    /// The files to delete for so many bytes: those that have used most of their retention time, so that both
-    /// resolutions shrink alike.
+    /// Selects files to delete in order to free `bytes`. Files that have used the largest fraction of their
+    /// retention time go first, so that both resolutions shrink equally.
     pub fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<Name> {
         let used = |name: &Name| {
             now_s.saturating_sub(name.slice.end()) as f64 / retention.seconds(name.merged).max(1) as f64
@@ -176,7 +179,7 @@ impl Catalog {
         retention.keeps(name.slice, width, now_s) && self.sources(name.slice, width).contains(&name)
     }
 
-    /// In the order of their serial numbers.
+    /// Returns the files of `slice`, ordered by serial number.
     fn files(&self, slice: Slice) -> impl DoubleEndedIterator<Item = Name> {
         let bound = |serial, merged| Name {
             slice,

@@ -1,7 +1,8 @@
-//! Copies each of this node's files to one other member, so that the series survive the loss of a disk.
+//! Replicates each of this node's measurement files to one other member, so that the series survive the loss
+//! of a disk.
 //!
-//! A file travels in chunks, each of which waits for the receipt of the one before. The copies therefore never queue up
-//! in front of Raft's messages.
+//! A file is sent in chunks, and each chunk waits for the acknowledgement (receipt) of the previous one.
+//! Replication therefore never builds a queue in front of Raft's messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,11 +20,13 @@ use super::{Key, file};
 
 /// How long a receipt may take. The receiver may be merging files.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the sender skips a member that has failed to take a file.
+/// How long the sender skips a member after a failed transfer.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// How long a forgotten user is erased from arriving copies, because the sender may hear of the request later.
+/// How long after `forget` the user is also erased from incoming files, because the sender may receive that
+/// request later.
 const FORGOTTEN_FOR: Duration = Duration::from_secs(600);
-/// An arriving file is synchronized after this many chunks, so that a sync of the Raft log never waits for much.
+/// An incoming file is synced after this many chunks, so that a sync of the Raft log never waits for much
+/// data.
 const UNSYNCED_CHUNKS_MAX: u64 = 16;
 
 /// The sending side.
@@ -33,7 +36,7 @@ pub struct Sender {
     /// Until when each member is skipped.
     skipped_until: BTreeMap<NodeId, Duration>,
     failures: u64,
-    /// The hours and the members to which parts have gone, until the hour is merged.
+    /// For each hour, the members that have received parts of it. Kept until the hour is merged.
     holders: BTreeSet<(u64, NodeId)>,
 }
 
@@ -49,7 +52,7 @@ struct Transfer {
 }
 
 impl Sender {
-    /// The next chunk to send. `members` are those that can take a copy, the preferred one first.
+    /// Returns the next chunk to send. `members` lists the possible receivers, in order of preference.
     pub fn poll(
         &mut self,
         store: &Store,
@@ -91,7 +94,7 @@ impl Sender {
         };
         match receipt.written {
             None => self.fail(now),
-            // Of an attempt that has been given up.
+            // A late receipt from an abandoned attempt.
             Some(written) if written != transfer.sent => {}
             Some(written) if written < transfer.size => transfer.deadline = None,
             Some(_) => {
@@ -105,7 +108,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Whether the parts of an hour have gone to several members, none of which can then compute its hourly bins.
+    /// Returns whether the parts of `hour` went to several members, so that none of them can compute its
+    /// hourly bins. Clears the records up to that hour.
     pub fn take_is_split(&mut self, hour: u64) -> bool {
         let holders = self.holders.iter().filter(|(of, _)| *of == hour).count();
         self.holders.retain(|(of, _)| *of > hour);
@@ -126,7 +130,8 @@ impl Sender {
         std::mem::take(&mut self.failures)
     }
 
-    /// The newest file goes first: a backlog must not leave the current measurements without a copy.
+    /// Starts the next transfer. The newest file goes first, so that a backlog does not leave the current
+    /// measurements without a copy.
     fn begin(&self, store: &Store, members: &[NodeId], now: Duration) -> io::Result<Option<Transfer>> {
         let to = members
             .iter()
@@ -172,7 +177,8 @@ struct Arriving {
 }
 
 impl Receiver {
-    /// `make_room` says whether a file of so many bytes may be stored.
+    /// Stores a chunk and returns its receipt. `make_room` frees space for a file of the given size, and
+    /// returns whether the file fits.
     pub fn take(
         &mut self,
         store: &Store,
@@ -193,7 +199,7 @@ impl Receiver {
         }
     }
 
-    /// Gives up the files that are arriving, and erases these series from those that arrive soon.
+    /// Aborts all incoming transfers, and erases these series from the files that arrive in the next minutes.
     pub fn forget(&mut self, store: &Store, keys: RangeInclusive<Key>, now: Duration) {
         Vec::from_iter(self.arriving.keys().copied())
             .into_iter()
@@ -204,7 +210,7 @@ impl Receiver {
 
     fn abandon(&mut self, store: &Store, from: NodeId) {
         self.arriving.remove(&from);
-        // The next start deletes what is left.
+        // If this fails, the next start deletes the file.
         let _ = fs::remove_file(store.unfinished(from));
     }
 

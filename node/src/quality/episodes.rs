@@ -4,21 +4,21 @@ use std::ops::RangeInclusive;
 
 use super::{Bin, Series, Width};
 
-/// So many good bins in a row end a period.
+/// This many consecutive good bins end an episode.
 const GOOD_BINS: usize = 4;
-/// A period is still going on if its last bad bin began within this time.
+/// An episode is ongoing if its last bad bin began within this time.
 const CURRENT_S: u64 = 3 * Width::Fine.seconds();
-/// Less loss is not worth mentioning.
+/// An episode with fewer lost probes, or a lower loss ratio, is not reported.
 const LOST_MIN: u64 = 3;
 const LOSS_MIN: f64 = 0.005;
-/// Latency is high if it is twice the usual one, and higher by this much.
+/// Latency is high if it is at least twice the usual latency, and exceeds it by at least this much.
 const RISE_MIN_US: u64 = 20_000;
-/// A mean of fewer replies says little.
+/// A mean of fewer replies is not meaningful.
 const REPLIES_MIN: u64 = 10;
-/// A fault is shared if at least one in so many of the LAC's other lines has it.
+/// A fault is shared if it affects at least one in this many of the LAC's other lines.
 const SHARED_BY_ONE_IN: u64 = 10;
 
-/// A period of trouble.
+/// A period of packet loss or high latency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Episode {
     /// The starts of its first and last bins.
@@ -28,7 +28,7 @@ pub struct Episode {
     /// The other lines of the LAC that were measured, and how many of them had loss.
     pub other_lines: u64,
     pub other_lossy_lines: u64,
-    /// Whether the LAC's other lines had the same trouble.
+    /// Whether the LAC's other lines had the same problem.
     pub is_shared: bool,
 }
 
@@ -71,7 +71,7 @@ fn mean_us(bin: &Bin) -> Option<u64> {
     bin.round_trip_mean_us().filter(|_| bin.replies >= REPLIES_MIN)
 }
 
-/// The mean latency that a tenth of the bins stay below.
+/// Returns the usual latency: the 10th percentile of the bins' mean latencies.
 fn usual_us(series: &Series) -> Option<u64> {
     let mut means: Vec<u64> = series.0.values().filter_map(mean_us).collect();
     means.sort_unstable();
@@ -96,7 +96,8 @@ fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> bool) -> Vec<Epis
     bad.chunk_by(is_near).map(episode).collect()
 }
 
-/// Counts the LAC's other lines in a typical bin of the period, and returns their probes and replies in all of it.
+/// Stores in `episode` how many other lines of the LAC were measured and lossy in its median bin. Returns
+/// those lines' probes and replies over the whole episode.
 fn compare(episode: &mut Episode, line: &Series, lac: &Series) -> Bin {
     let others = |(start, all): (&u64, &Bin)| {
         let own = line.0.get(start).filter(|own| own.probes > 0)?;
@@ -126,7 +127,7 @@ mod tests {
 
     const NOW: u64 = 9_950;
 
-    /// 100 bins. Those in `bad` are `trouble`.
+    /// Returns a series of 100 bins, in which those in the range `bad` have the value `trouble`.
     fn line(bad: std::ops::Range<u64>, trouble: Bin) -> Series {
         Series(
             (0..100)
@@ -135,7 +136,7 @@ mod tests {
         )
     }
 
-    /// 300 lines, of which `same` are like `line`.
+    /// Returns the series of a LAC with 300 lines, of which `same` behave like `line`.
     fn lac(line: &Series, same: usize) -> Series {
         let counted = |bin: Bin| Bin {
             lines: 1,

@@ -1,13 +1,14 @@
-//! A file of series, sorted by key. Numbers are little-endian.
+//! The file format for measurement series, sorted by key. Numbers are little-endian.
 //!
 //! ```text
-//!   file    MARK | page ... | index | pages: u32 | CRC-32C of the index: u32
+//!   file    FILE_MAGIC | page ... | index | pages: u32 | CRC-32C of the index: u32
 //!   page    CRC-32C of the rest: u32 | bytes of its records: u32 | record ... | zeros
 //!   record  key: u128 | bytes: varint | a series
 //!   index   for each page: a key that is at most its first one: u128 | its offset: u64
 //! ```
 //!
-//! A lookup reads the index and one page. A file changes only when records are erased, which happens in place.
+//! A lookup reads the index and one page. A file changes only when records are erased, which happens in
+//! place.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -19,15 +20,16 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::Key;
 
-/// Another number is another format.
+/// The first bytes of every file. The digit is the format version.
 const MARK: &[u8; 8] = b"HFLINE 1";
 const PAGE_BYTES: usize = 16 * 1024;
-/// A page grows to this size rather than split the lines of one user, whose digest would then be in the index.
+/// A page may grow to this size to keep the lines of one user together. Splitting them would put the user's
+/// hash into the index.
 const PAGE_BYTES_LARGE: usize = 16 * PAGE_BYTES;
 const PAGE_HEADER: usize = 8;
 const INDEX_ENTRY: usize = 24;
 const TRAILER: u64 = 8;
-/// The file is synchronized after this many bytes, so that a sync of the Raft log never waits for much.
+/// The file is synced after this many bytes, so that a sync of the Raft log never waits for much data.
 const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Writes a new file.
@@ -54,7 +56,7 @@ impl Writer {
         })
     }
 
-    /// Keys must ascend.
+    /// Appends a record. Keys must be added in ascending order.
     pub fn add(&mut self, key: Key, series: &[u8]) -> io::Result<()> {
         let is_same_user = self.last.siblings().contains(&key);
         if self.page.len()
@@ -67,7 +69,8 @@ impl Writer {
             self.finish_page()?;
         }
         if self.page.is_empty() {
-            // Only as many bits of the key as tell it from the one before, so that erasing its record leaves no trace.
+            // Index only the key's leading bits that distinguish it from the previous key, so that erasing
+            // the record leaves no trace.
             let hidden = (u128::BITS - (self.last.0 ^ key.0).leading_zeros()).saturating_sub(1);
             self.index.extend((key.0 >> hidden << hidden).to_le_bytes());
             self.index.extend(self.written.to_le_bytes());
@@ -77,7 +80,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the size of the file, which is on disk by then.
+    /// Writes the index, syncs the file, and returns its size.
     pub fn finish(mut self) -> io::Result<u64> {
         self.finish_page()?;
         let (pages, crc) = (
@@ -226,7 +229,7 @@ pub fn put_record(out: &mut Vec<u8>, key: Key, series: &[u8]) {
     out.extend(series);
 }
 
-/// What [`put_record`] has appended.
+/// Iterates over the records that [`put_record`] has written.
 pub fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Key, &[u8])> {
     std::iter::from_fn(move || {
         let key = bytes.split_off(..size_of::<Key>())?.try_into().ok()?;
@@ -240,7 +243,7 @@ pub fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")
 }
 
-/// A page of `size` bytes with these records.
+/// Builds a page of `size` bytes from these records, with header, padding and checksum.
 fn seal(records: &[u8], size: usize) -> Vec<u8> {
     let mut page = [&[0; 4], &(records.len() as u32).to_le_bytes(), records].concat();
     page.resize(size, 0);

@@ -1,4 +1,4 @@
-//! The key under which a series is stored: a digest, so that the files contain no names.
+//! The key under which a series is stored. It is a hash, so that the files contain no names.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -10,24 +10,25 @@ use crate::lns::kind::SessionKind;
 use crate::names;
 use crate::support::LineIds;
 
-/// High halves that no user has.
+/// Reserved values of a key's upper 64 bits, which no user's hash can have.
 const LACS: u64 = 0;
 const PROFILES: u64 = 1;
 
-/// The high half stands for the user and the low half for the access line, so a user's series are next to each other.
+/// The key of a series. The upper 64 bits identify the user and the lower 64 bits the access line, so a
+/// user's series are adjacent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub(super) u128);
 
 impl Key {
-    /// All LACs.
+    /// The key range of all LACs.
     pub const LACS: RangeInclusive<Self> = Self::new(LACS, 0).siblings();
 
-    /// The line of a session.
+    /// Returns the key of a session's line.
     pub fn of_session(row: &SessionRow) -> Self {
         Self::of_line(row.user().unwrap_or_default(), Self::line_id(row))
     }
 
-    /// What tells a session's line from the user's other lines.
+    /// Returns the ID that distinguishes a session's line from the user's other lines.
     pub fn line_id(row: &SessionRow) -> &[u8] {
         let line = LineIds::of(row);
         let ids = [
@@ -39,17 +40,18 @@ impl Key {
         ids.into_iter().find(|id| !id.is_empty()).unwrap_or_default()
     }
 
-    /// `id` is the first of the circuit ID, the remote ID and the calling number that the LAC sends.
+    /// Returns the key of a user's line. `id` is the circuit ID, or else the remote ID, or else the calling
+    /// number.
     pub fn of_line(user: &[u8], id: &[u8]) -> Self {
         Self::new(digest(&[&names::folded(user)]).max(PROFILES + 1), digest(&[id]))
     }
 
-    /// All lines of a user.
+    /// Returns the key range of all lines of a user.
     pub fn of_user(user: &[u8]) -> RangeInclusive<Self> {
         Self::of_line(user, b"").siblings()
     }
 
-    /// All lines of one LAC together.
+    /// Returns the key of the combined series of one LAC.
     pub fn of_lac(address: IpAddr, host_name: &[u8]) -> Self {
         Self::new(
             LACS,
@@ -57,12 +59,12 @@ impl Key {
         )
     }
 
-    /// All lines of a `[[lac]]` together.
+    /// Returns the key of the combined series of a `[[lac]]` profile.
     pub fn of_profile(name: &str) -> Self {
         Self::new(PROFILES, digest(&[name.as_bytes()]))
     }
 
-    /// The keys with the same user.
+    /// Returns the range of keys that have the same user.
     pub const fn siblings(self) -> RangeInclusive<Self> {
         let user = (self.0 >> 64) as u64;
         Self::new(user, 0)..=Self::new(user, u64::MAX)
@@ -89,7 +91,7 @@ fn digest(parts: &[&[u8]]) -> u64 {
 mod tests {
     use super::*;
 
-    /// Stored series are found by these values.
+    /// Existing files use these keys, so they must stay the same.
     #[test]
     fn keys_do_not_change() {
         let key = Key::of_line(b"ABC", b"");

@@ -1,4 +1,4 @@
-//! The bins that are not on disk yet. This module does no I/O.
+//! Buffers the measurement bins that are not on disk yet. This module does no I/O.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -7,26 +7,27 @@ use std::sync::Arc;
 use super::packed::Packed;
 use super::{Bin, Key};
 
-/// Finished blocks that may wait for a slow disk. The oldest is dropped beyond that.
+/// The maximum number of finished blocks that wait for a slow disk. Above it, the oldest is dropped.
 const UNWRITTEN_MAX: usize = 2;
 
 /// The fine bins of all lines and LACs for one period.
 #[derive(Clone, Debug, Default)]
 pub struct Block {
-    /// In seconds since 1970.
+    /// The start of the period, in seconds since 1970.
     pub start: u64,
     /// How much of the period has been recorded.
     pub seconds: u64,
     pub bins: BTreeMap<Key, Packed>,
 }
 
-/// See the module.
+/// The block that is being recorded, and the finished blocks that wait to be written.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub open: Block,
-    /// The oldest first.
+    /// The finished blocks, oldest first.
     pub unwritten: VecDeque<Arc<Block>>,
-    /// Keys that have just been erased, and for how many more passes of the recorder their results are refused.
+    /// Recently erased key ranges, each with the number of recorder passes for which its results are still
+    /// discarded.
     erased: Vec<(RangeInclusive<Key>, u8)>,
 }
 
@@ -57,7 +58,8 @@ impl Block {
 }
 
 impl Memory {
-    /// Finishes the open block and begins another. Returns how many bins were dropped to make room.
+    /// Finishes the open block and starts a new one. Returns the number of bins dropped because the queue was
+    /// full.
     pub fn rotate(&mut self, start: u64) -> usize {
         let finished = std::mem::replace(
             &mut self.open,
@@ -84,13 +86,14 @@ impl Memory {
         }
     }
 
-    /// The recorder has read all sessions.
+    /// Called when the recorder has read all sessions once.
     pub fn end_pass(&mut self) {
         self.erased
             .retain_mut(|(_, passes)| std::mem::replace(passes, *passes - 1) > 1);
     }
 
-    /// A session that has just ended is read in the pass in progress or the next one, and must not bring its series back.
+    /// Erases these series, and discards their results in the current and the next pass. Otherwise a session
+    /// that has just ended would recreate its series.
     pub fn erase(&mut self, keys: &RangeInclusive<Key>) {
         self.erased.push((keys.clone(), 2));
         for block in self

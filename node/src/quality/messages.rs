@@ -1,4 +1,4 @@
-//! What members tell each other about the measurement of lines.
+//! The messages that members exchange for line quality: prober election, queries and file replication.
 
 use prost::Message as _;
 
@@ -10,7 +10,7 @@ struct Envelope {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Message {
-    /// See [`super::roles`]. Sent every second, which also shows that the sender knows about probes.
+    /// See [`super::roles`]. Sent every second, which also shows that the sender's release supports probing.
     #[prost(bytes, tag = "1")]
     Claims(Vec<u8>),
     #[prost(message, tag = "2")]
@@ -26,17 +26,17 @@ pub enum Message {
     Dropped(()),
 }
 
-/// Asks for the series in a range of keys.
+/// A request for the series in a range of keys.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Question {
     #[prost(fixed64, tag = "1")]
     pub number: u64,
-    /// 16 bytes each, little-endian.
+    /// The first and last key of the range: 16 bytes each, little-endian.
     #[prost(bytes, tag = "2")]
     pub first: Vec<u8>,
     #[prost(bytes, tag = "3")]
     pub last: Vec<u8>,
-    /// How many series are wanted at most.
+    /// The maximum number of series to return.
     #[prost(uint32, tag = "4")]
     pub most: u32,
     #[prost(bool, tag = "5")]
@@ -45,7 +45,8 @@ pub struct Question {
     pub since_unix_s: u64,
 }
 
-/// A piece of the answer. Together the pieces are records as in a file, each with the measuring node's ID before its series.
+/// One chunk of the reply to a query. The concatenated chunks are records in the file format, each with the
+/// measuring node's ID before its series.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Answer {
     #[prost(fixed64, tag = "1")]
@@ -58,7 +59,7 @@ pub struct Answer {
     pub bytes: Vec<u8>,
 }
 
-/// A piece of a file that the receiver is to keep a copy of.
+/// A chunk of a file that is replicated to the receiver.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Chunk {
     #[prost(string, tag = "1")]
@@ -71,7 +72,7 @@ pub struct Chunk {
     pub bytes: Vec<u8>,
 }
 
-/// The reply to a [`Chunk`].
+/// The acknowledgement of a [`Chunk`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Receipt {
     #[prost(string, tag = "1")]
@@ -81,7 +82,8 @@ pub struct Receipt {
     pub written: Option<u64>,
 }
 
-/// Bytes of a piece. It fits into one frame, and holds up a Raft message on the same connection for 0.5 ms at 1 Gbit/s.
+/// The size of a chunk. It fits into one frame, and delays a Raft message on the same connection by 0.5 ms at
+/// 1 Gbit/s.
 pub const PIECE_BYTES: usize = 60_000;
 
 impl Message {

@@ -1,4 +1,5 @@
-//! The loss, latency and throughput of every line, for the last hours and days. See `docs/design/line-quality.md`.
+//! Measures and stores the loss, latency and throughput of every subscriber line, for the last hours and
+//! days. See `docs/design/line-quality.md`.
 //!
 //! ```text
 //!   packet threads --Meter--> recorder --a block per 100 s--> writer --> files <--copies--> another member
@@ -48,7 +49,7 @@ use crate::metrics::Counter;
 use crate::peers::Frame;
 use crate::table::Common;
 
-/// Events that may wait for the writer. Each member has at most one chunk of a copy in flight.
+/// The capacity of the writer's event queue. Each member has at most one chunk of a copy in flight.
 const EVENTS_MAX: usize = 256;
 
 /// The handle through which the rest of the node reaches the measurements.
@@ -58,7 +59,7 @@ pub struct Quality {
     store: Store,
     claims: Mutex<roles::Claims>,
     exchange: query::Exchange,
-    /// By LAC profile, since the process started.
+    /// The totals by LAC profile, since the process started.
     totals: Mutex<recorder::TotalsByLac>,
     status: Mutex<planner::Status>,
     events: SyncSender<writer::Event>,
@@ -69,7 +70,7 @@ pub struct Quality {
 type Threads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
 
 impl Quality {
-    /// Starts probing and recording. Must be called where tokio runs.
+    /// Starts probing and recording. Must be called inside a tokio runtime.
     pub fn start(common: Common) -> io::Result<Arc<Self>> {
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let node = common.config.load().node.clone();
@@ -126,12 +127,12 @@ impl Quality {
         lock(&self.totals).clone()
     }
 
-    /// By which factor this node has lengthened the probe intervals.
+    /// Returns the factor by which this node has lengthened the probe intervals.
     pub fn slowdown(&self) -> u16 {
         lock(&self.status).slowdown.max(1)
     }
 
-    /// What an operator should know.
+    /// Returns the warnings about probing and storage for the operator.
     pub fn warnings(&self) -> Vec<String> {
         let status = *lock(&self.status);
         let paused = status.pause.and_then(|pause| match pause {
@@ -190,7 +191,7 @@ impl Listener for Quality {
                 .events
                 .try_send(writer::Event::Receipt(from, receipt))
                 .is_ok(),
-            // From a later release.
+            // Ignore a message from a later release.
             None => true,
         };
         self.common

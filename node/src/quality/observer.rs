@@ -1,4 +1,5 @@
-//! Collects the facts for [`super::trust`] once per second, and gives its verdicts to the packet threads.
+//! Detects faults inside the cluster that could look like loss on a line. Once per second, it collects the
+//! inputs for [`super::trust`] and passes the result to the packet threads.
 
 use std::collections::BTreeMap;
 use std::mem::{replace, take};
@@ -15,19 +16,21 @@ use crate::dataplane::DropReason;
 use crate::members::Members;
 use crate::table::directory::TunnelFacts;
 
-/// After this silence, a tunnel's packets may be arriving elsewhere. One lost probe of a tunnel's only line must not reach
-/// it, and it must be noticed within the 4 seconds after which a probe is lost.
+/// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
+/// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
+/// seconds.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// A verdict expires, because this thread may stall while the packet threads keep probing.
+/// How long the permission to count loss is valid. It expires because this thread may stall while the packet
+/// threads keep probing.
 const VERDICT_LASTS: Duration = Duration::from_secs(3);
 
-/// What was seen a second ago.
+/// Holds the cluster's state from the previous second, in order to detect changes.
 #[derive(Debug, Default)]
 pub struct Observer {
     tunnels: BTreeMap<TunnelId, Trust>,
-    /// The facts that decide how this node is announced to the routers.
+    /// The conditions that determine how this node announces its routes.
     state: Option<[bool; 5]>,
-    /// The members that do not answer, but may still run.
+    /// The members that are unreachable, but may still be running.
     cut_off: Vec<NodeId>,
     drops: u64,
     send_errors: u64,
@@ -95,8 +98,8 @@ impl Observer {
                 &mut self.cut_off,
                 view.faults.keys().copied().filter(is_cut_off).collect(),
             );
-            // A member that was just cut off stays a preferred route for some seconds, and any change of the routes
-            // may send it further tunnels.
+            // A member that has just been partitioned remains a preferred route for some seconds, and any
+            // route change may send more tunnels to it.
             view.is_unsettled = self.state.replace(state).is_some_and(|before| before != state)
                 || ways.lacs.is_absent()
                 || self.cut_off.iter().any(|node| !before.contains(node));
@@ -105,7 +108,8 @@ impl Observer {
     }
 }
 
-/// Without a lease, the others may take this node for dead, and then pass nothing to it.
+/// Returns the faults of the other serving members. Without a lease, all of them are unreliable: they may
+/// consider this node dead and forward nothing to it.
 fn faults(quality: &Quality, members: &Members, now: Duration, has_lease: bool) -> BTreeMap<NodeId, Fault> {
     let (me, group) = (quality.common.table.published().me(), members.group());
     let (peers, claims) = (members.peers().status(), lock(&quality.claims));

@@ -1,4 +1,5 @@
-//! A bin as it waits in memory. A node has one for every line, so its fields are varints. Unlike the stored form, it is exact.
+//! The compact in-memory form of a bin. A node has one for every line, so its fields are varints. Unlike the
+//! file format, it does not round.
 
 use prost::encoding::{decode_varint, encode_varint};
 use smallvec::SmallVec;
@@ -7,10 +8,10 @@ use super::Bin;
 
 const FIELDS: usize = 15;
 const VARINT_BYTES_MAX: usize = 10;
-/// The bin of a usual line fits, and needs no allocation.
+/// Large enough for the bin of a typical line, which then needs no allocation.
 const INLINE_BYTES: usize = 31;
 
-/// See the module. The default is an empty bin.
+/// A bin whose fields are encoded as varints. The default is an empty bin.
 #[derive(Clone, Debug, Default)]
 pub struct Packed(SmallVec<[u8; INLINE_BYTES]>);
 

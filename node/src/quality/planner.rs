@@ -1,4 +1,4 @@
-//! Tells the packet threads once per second which tunnels to probe, and how often.
+//! Decides once per second which tunnels the packet threads probe, and how often.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,34 +17,36 @@ use crate::members::Members;
 use crate::metrics::Limit;
 use crate::table::directory::TunnelFacts;
 
-/// A tunnel's packets arrive here if one has arrived within this time.
+/// This node receives a tunnel's traffic if a packet has arrived within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(3);
-/// A living member that sends no claims for this long runs an older release. Until then it may be starting.
+/// A live member that sends no claims for this long is assumed to run an older release. Until then, it may be
+/// starting.
 const OLDER_AFTER: Duration = Duration::from_secs(15);
-/// The probe interval of a node without a quorum, for tunnels that it does not hear. Another member probably probes them too,
-/// and a CPE that rate-limits echoes would drop that member's probes.
+/// The probe interval of a node without a quorum, for tunnels whose packets it does not receive. Another
+/// member probably probes them too, and a CPE that rate-limits echoes would drop that member's probes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// So many more sessions within a second are a mass redial. Probing pauses for [`REDIAL_PAUSE`], so that it takes neither
-/// CPU time nor room in the sockets from the calls.
+/// This many additional sessions within a second indicate a mass redial. Probing then pauses for
+/// [`REDIAL_PAUSE`], to leave CPU time and socket buffers to the calls.
 const REDIAL_SESSIONS: usize = 100;
 const REDIAL_PAUSE: Duration = Duration::from_secs(5);
 
-/// Why no line is probed. An older member would relay every reply that it receives to the session's actor.
+/// Why probing is paused. A member of an older release would relay every probe reply that it receives to the
+/// session's actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
     Starting,
     OlderMember(NodeId),
 }
 
-/// For `holdfast status`.
+/// The state of probing, for `holdfast status`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Status {
     pub pause: Option<Pause>,
     pub slowdown: u16,
 }
 
-/// See the module.
+/// Computes the probe plan of each tunnel.
 #[derive(Debug, Default)]
 pub struct Planner {
     budget: Budget,
@@ -52,7 +54,7 @@ pub struct Planner {
     /// When the budget was last updated, and the time that probing had taken by then.
     measured: Option<(Duration, Duration)>,
     probed: BTreeSet<TunnelId>,
-    /// Since when living members have sent no claims.
+    /// The live members that send no claims, each with the time since when.
     silent: BTreeMap<NodeId, Duration>,
     has_begun: bool,
     /// The number of sessions a second ago.
@@ -61,7 +63,8 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// `tunnels` are the established ones.
+    /// Updates the probe plan of each established tunnel in `tunnels`, and sends this node's claims to the
+    /// other members.
     pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
         let (common, config) = (&quality.common, quality.common.config.load());
         let (published, members) = (common.table.published(), common.members.as_deref());
@@ -168,7 +171,7 @@ impl Planner {
     }
 }
 
-/// This node, and the living members that take part.
+/// Returns the candidates for probing: this node and the live members that send claims, except witnesses.
 fn candidates(
     quality: &Quality,
     members: &Members,

@@ -17,14 +17,15 @@ use crate::io::clock;
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Questions of other members that may wait. More are dropped and counted as `orders_dropped_total`.
+/// The maximum number of queued queries from other members. Further ones are dropped and counted in
+/// `orders_dropped_total`.
 const QUESTIONS_MAX: usize = 64;
-/// Pieces of the answers to one question that may wait.
+/// The maximum number of queued reply chunks for one query.
 const PIECES_MAX: usize = 1_024;
-/// Reads of the disk at the same time.
+/// The maximum number of concurrent disk reads.
 const READS_MAX: usize = 4;
 
-/// The first `most` series among some keys.
+/// Selects the first `most` series in a range of keys.
 #[derive(Clone, Debug)]
 pub struct Range {
     pub keys: RangeInclusive<Key>,
@@ -48,7 +49,8 @@ pub struct Found {
     pub missing: BTreeSet<NodeId>,
 }
 
-/// This node's questions that wait for answers, and the others' questions that wait for this node.
+/// The queries in progress: this node's queries that wait for replies, and the queued queries of other
+/// members.
 #[derive(Debug)]
 pub struct Exchange {
     open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
@@ -68,12 +70,13 @@ impl Exchange {
         }
     }
 
-    /// Returns `false` if too many wait.
+    /// Queues another member's query. Returns `false` if the queue is full.
     pub fn take_question(&self, from: NodeId, question: Question) -> bool {
         self.questions.try_send((from, question)).is_ok()
     }
 
-    /// The same. An answer that comes too late is no fault.
+    /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
+    /// ignored and returns `true`.
     pub fn take_answer(&self, from: NodeId, answer: Answer) -> bool {
         let waiting = lock(&self.open)
             .get(&answer.number)
@@ -92,7 +95,7 @@ impl Exchange {
 }
 
 impl Quality {
-    /// The width that covers so many seconds best.
+    /// Returns the best bin width for a period of `seconds`.
     pub fn width_for(&self, seconds: u64) -> Width {
         let retention = self.retention();
         match seconds <= retention.fine_s || retention.hourly_s <= retention.fine_s {
@@ -101,7 +104,7 @@ impl Quality {
         }
     }
 
-    /// The bins of the last `seconds`, as all members that answer have them.
+    /// Returns the bins of the last `seconds`, combined from all members that reply.
     pub async fn query(self: &Arc<Self>, range: Range, width: Width, seconds: u64) -> Found {
         let kept = self.retention().seconds(Some(width));
         if kept == 0 {
@@ -169,7 +172,7 @@ impl Quality {
     }
 }
 
-/// Answers the other members. To be spawned.
+/// Handles the queries of other members. Spawn it as a task.
 pub async fn serve(quality: Arc<Quality>) {
     let Some(mut inbox) = lock(&quality.exchange.inbox).take() else {
         return;
@@ -215,7 +218,7 @@ fn decode(bytes: &[u8], width: Width) -> Holdings {
     held
 }
 
-/// Takes the fullest copy of each node's bin, and adds up the nodes.
+/// Selects the most complete copy of each node's bin, and sums the bins over the nodes.
 fn add_up(holdings: Vec<Holdings>) -> BTreeMap<Key, Series> {
     let fuller: fn(Bin, Bin) -> Bin =
         |one, other| std::cmp::max_by_key(other, one, |bin| (bin.seconds, bin.replies, bin.bytes));

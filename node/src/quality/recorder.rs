@@ -20,13 +20,15 @@ use crate::lns::rows;
 use crate::metrics::Counter;
 use crate::table::directory::{Directory, TunnelFacts, Visited};
 
-/// Sessions that are read per second, on average. More sessions are read less often, down to [`SAMPLE_PERIOD_MAX_S`].
+/// The average number of sessions read per second. With more sessions, each is read less often, but at least
+/// every [`SAMPLE_PERIOD_MAX_S`].
 const SAMPLES_PER_SECOND: usize = 10_000;
 const SAMPLE_PERIOD_MAX_S: u64 = 50;
-/// A LAC or a profile with fewer sessions gets no series. That of a single remote user would be personal data under another key.
+/// A LAC or profile with fewer sessions gets no series. For a single remote user, that series would be
+/// personal data stored under another key.
 const LAC_SESSIONS_MIN: usize = 2;
 
-/// The sums for some lines.
+/// The summed measurements of a set of lines.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
     pub bin: Bin,
@@ -78,7 +80,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
                 .common
                 .metrics
                 .add(Counter::QualityDropped, dropped as u64);
-            // A writer that is busy finds the block anyway.
+            // If the queue is full, the writer is busy and finds the block without this event.
             let _ = quality.events.try_send(Event::Block);
         }
         if is_last {
@@ -97,11 +99,11 @@ fn established(directory: &Directory) -> BTreeMap<TunnelId, TunnelFacts> {
         .collect()
 }
 
-/// Reads all sessions. `seconds` have passed since the last pass.
+/// Reads the measurements of all sessions. `seconds` is the time since the last pass.
 fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: Option<u64>) {
     let (directory, published) = (&quality.common.directory, quality.common.table.published());
     let (ids, mut tunnels): (Vec<_>, Vec<_>) = tunnels.into_iter().unzip();
-    // After a suspension or a step of the clock it is not known to which bins the results belong.
+    // After a suspension or a clock step, the results cannot be assigned to bins.
     let is_kept = quality.retention().seconds(None) > 0;
     let seconds = seconds.filter(|seconds| is_kept && *seconds <= Width::Fine.seconds());
     quality.store.memory().open.seconds += seconds.unwrap_or(0);
@@ -177,8 +179,8 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
     }
 }
 
-/// Takes the results of a session. They go into the open block unless `seconds` is `None`. The owner records that a line
-/// was online even if nothing has happened on it.
+/// Collects the measurements of a session, and adds them to the open block unless `seconds` is `None`. The
+/// owner records that a line was online even if it was idle.
 fn read(
     row: &SessionRow,
     shared: &SessionShared,

@@ -1,8 +1,9 @@
-//! Decides which member probes the lines of a tunnel. This module does no I/O.
+//! Elects the member that probes the lines of a tunnel. This module does no I/O.
 //!
-//! The best place is the member at which the tunnel's packets arrive, because it can time the replies by its own clock.
-//! Each member tells the others every second which tunnels it hears and which it probes, and probes those for which it
-//! ranks highest. While members disagree, a tunnel has two probers or none for a second, and neither falsifies a figure.
+//! The best prober is the member that receives the tunnel's packets, because it can time the replies with its
+//! own clock. Every second, each member sends its claims: which tunnels it receives and which it probes. It
+//! then probes the tunnels for which it ranks highest. While members disagree, a tunnel has two probers or
+//! none for a second, and neither case distorts the measurements.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,12 +18,13 @@ const CLAIMS_LIFE: Duration = Duration::from_secs(5);
 /// A member is unreliable if its last claims are older than this, or if it has dropped packets within this time.
 const RECENT: Duration = Duration::from_secs(2);
 
-/// What a member says about one tunnel. The order is the rank.
+/// A member's claim to probe one tunnel. The sort order is the rank in the election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
-    /// Datagrams of the tunnel have just arrived at the member.
+    /// The member has recently received datagrams of the tunnel.
     pub hears: bool,
-    /// The prober stays while nobody hears the tunnel, so that it records the loss.
+    /// The member is the current prober. It stays the prober while no member receives the tunnel, so that it
+    /// records the loss.
     pub probes: bool,
 }
 
@@ -35,14 +37,14 @@ pub struct Candidate {
     pub claims: BTreeMap<TunnelId, Claim>,
 }
 
-/// What the other members have said last, and when.
+/// The latest claims of the other members, with their arrival times.
 #[derive(Debug, Default)]
 pub struct Claims {
     last: BTreeMap<NodeId, (Duration, Vec<u8>)>,
     dropped_at: BTreeMap<NodeId, Duration>,
 }
 
-/// The member that is to probe a tunnel.
+/// Returns the member that should probe a tunnel.
 pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
     let rank = |it: &&Candidate| {
         let claim = it.claims.get(&tunnel).copied().unwrap_or_default();
@@ -55,7 +57,8 @@ pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Opti
         .map(|it| it.node)
 }
 
-/// For each tunnel a varint with the distance from the previous ID and two flags. That is at most 65,535 bytes.
+/// Encodes claims as one varint per tunnel, with the difference from the previous tunnel ID and two flags.
+/// The result is at most 65,535 bytes.
 pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
     let (mut bytes, mut last) = (Vec::new(), 0);
     for (tunnel, claim) in claims.iter().filter(|(_, claim)| **claim != Claim::default()) {
@@ -112,7 +115,7 @@ mod tests {
 
     const TUNNEL: TunnelId = TunnelId::new(300).unwrap();
 
-    /// Lets three members decide until they agree. Node 2 owns the tunnel.
+    /// Runs the election among three members until it is stable. Node 2 owns the tunnel.
     fn settle(probes: &mut [bool; 3], hears: [bool; 3], has_route: [bool; 3]) -> Vec<u64> {
         for _ in 0..2 {
             let candidate = |at: usize| Candidate {

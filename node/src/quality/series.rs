@@ -6,11 +6,11 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::{Bin, Key, Width};
 
-/// Seconds by which two sessions of one line can seem to overlap in a bin: sessions are sampled at intervals, and a stale
-/// one ends only when its successor logs in.
+/// The apparent overlap that is tolerated between two sessions of one line in a bin. Sessions are sampled at
+/// intervals, and a stale session ends only when its successor logs in.
 const OVERLAP_S: u64 = 30;
 
-/// By the start of each bin, in seconds since 1970. A period without a bin is a gap.
+/// A time series of bins, keyed by their start in seconds since 1970. A period without a bin is a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Series(pub BTreeMap<u64, Bin>);
 
@@ -23,7 +23,7 @@ impl Series {
             .or_insert(bin);
     }
 
-    /// The bins that start in this period, together.
+    /// Returns the sum of the bins that start in this period.
     pub fn sum(&self, period: impl std::ops::RangeBounds<u64>) -> Bin {
         self.0
             .range(period)
@@ -31,7 +31,8 @@ impl Series {
             .fold(Bin::default(), Bin::then)
     }
 
-    /// Appends each bin behind its distance from the one before, in fine bins. The first one counts from `base`.
+    /// Appends each bin, preceded by its offset from the previous bin in units of 100 seconds. The first
+    /// offset is relative to `base`.
     pub(super) fn encode(&self, mut base: u64, out: &mut Vec<u8>) {
         for (start, bin) in self.0.range(base..) {
             encode_varint((start - base) / Width::Fine.seconds(), out);
@@ -62,14 +63,14 @@ impl Series {
     }
 }
 
-/// The series of a line, from those of its user. Some LACs identify a line differently after a redial, so the user's other
-/// series are joined to it, unless they were online at the same time.
+/// Builds the series of a line from all series of its user. Some LACs identify a line differently after a
+/// redial, so the user's other series are joined to it, unless they were online at the same time.
 pub fn of_line(key: Key, of_user: &BTreeMap<Key, Series>, width: Width) -> Series {
     let mut line = of_user.get(&key).cloned().unwrap_or_default();
     let others = of_user.range(key.siblings()).filter(|(other, _)| **other != key);
     let others: Vec<&Series> = others.map(|(_, series)| series).collect();
     for (at, series) in others.iter().enumerate() {
-        // With lines side by side, it is not known which of them this one continues.
+        // If lines were online in parallel, there is no telling which of them this line continues.
         if series.overlaps(&line, width) || others[..at].iter().any(|other| other.overlaps(series, width)) {
             return of_user.get(&key).cloned().unwrap_or_default();
         }

@@ -1,4 +1,5 @@
-//! The series on this node's disk and in its memory. Only the writer's thread changes the files; any thread may read.
+//! Stores the measurement series on this node's disk and in its memory. Only the writer's thread changes the
+//! files; any thread may read.
 
 #[cfg(test)]
 mod tests;
@@ -22,23 +23,23 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::quality::store";
 
-/// In the data directory.
+/// The subdirectory of the data directory that holds the files.
 pub const FOLDER: &str = "quality";
-/// Ends the name of a file that no other member has a copy of.
+/// The suffix of a file that no other member has a copy of.
 const LOCAL: &str = ".local";
-/// Ends the name of a file that is being written.
+/// The suffix of a file that is being written.
 const UNFINISHED: &str = ".new";
 
-/// What one node has of some series: by key, and then by the node that has measured it.
+/// The series that one node stores, by key and then by the node that measured them.
 pub type Holdings = BTreeMap<Key, BTreeMap<NodeId, Series>>;
 
-/// See the module.
+/// This node's measurement files, and the bins that are not written yet.
 #[derive(Debug)]
 pub struct Store {
     folder: PathBuf,
     me: NodeId,
     metrics: Arc<Metrics>,
-    /// Held while files are read, so that none is replaced or erased meanwhile. To be locked before `memory`.
+    /// Held while files are read, so that none is replaced or erased meanwhile. Lock it before `memory`.
     catalog: RwLock<Catalog>,
     memory: Mutex<Memory>,
     warning: Mutex<Option<String>>,
@@ -46,7 +47,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Knows no files until [`Self::load`].
+    /// Creates a store whose catalog is empty until [`Self::load`] is called.
     pub fn new(folder: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
         Self {
             folder,
@@ -90,7 +91,7 @@ impl Store {
         &self.folder
     }
 
-    /// Gives up any merge, which would delay the node's restart. The next process repeats it.
+    /// Aborts any running merge, which would delay the node's restart. The next process repeats the merge.
     pub fn close(&self) {
         self.is_closing.store(true, Relaxed);
     }
@@ -104,7 +105,8 @@ impl Store {
         *lock(&self.warning) = warning;
     }
 
-    /// The bins of this width from `since` on, of the first keys in a range. Damaged files are skipped and counted.
+    /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
+    /// skipped and counted.
     pub fn read(&self, range: &Range, width: Width, since: u64) -> Holdings {
         let (catalog, mut held) = (self.catalog(), Holdings::new());
         for slice in catalog.slices().into_iter().filter(|slice| slice.end() > since) {
@@ -131,7 +133,8 @@ impl Store {
         held
     }
 
-    /// Writes a block as a part. `now_ms` makes its serial number higher than those on a lost disk.
+    /// Writes a block as a part. Its serial number is at least `now_ms`, so it exceeds those that this node
+    /// used before losing a disk.
     pub fn write(&self, block: &Arc<Block>, now_ms: u64) -> io::Result<()> {
         let slice = Slice {
             hour: Width::Hour.start(block.start),
@@ -166,13 +169,13 @@ impl Store {
         Ok(())
     }
 
-    /// Takes a block out of the memory.
+    /// Removes a block from memory.
     pub fn discard(&self, block: &Arc<Block>) {
         self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
     }
 
-    /// Merges the sources of a slice into one file, with one page of each source in memory. With `wants_copy`, the file
-    /// is sent to another member even if its sources have been.
+    /// Merges the source files of `slice` into one file, with one page of each source in memory. With
+    /// `wants_copy`, the new file is replicated even if its sources already were.
     pub fn merge(&self, slice: Slice, width: Width, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> = catalog
@@ -219,7 +222,8 @@ impl Store {
         self.adopt(self.me, name, entry)
     }
 
-    /// Gives a name to the file that has been written at [`Self::unfinished`]. Of two files with one name the larger stays.
+    /// Renames the temporary file at [`Self::unfinished`] to `name`. If a file with that name exists, the
+    /// larger one is kept.
     pub fn adopt(&self, writer: NodeId, name: Name, entry: Entry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         if catalog
@@ -232,7 +236,7 @@ impl Store {
         fs::rename(self.unfinished(writer), self.path(name, entry))?;
         catalog.0.insert(name, entry);
         drop(catalog);
-        // The parts are deleted next.
+        // Sync the directory, because the merged parts are deleted next.
         fs::File::open(&self.folder)?.sync_all()
     }
 
@@ -271,7 +275,8 @@ impl Store {
         self.delete(&obsolete)
     }
 
-    /// Erases the series in a range everywhere. A file that cannot be read is deleted, because it may contain them.
+    /// Erases the series in a key range from memory and from all files. An unreadable file is deleted,
+    /// because it may contain them.
     pub fn erase(&self, keys: &RangeInclusive<Key>) -> io::Result<()> {
         self.memory().erase(keys);
         let files = self.catalog().0.clone();
@@ -293,7 +298,8 @@ impl Store {
             .join(format!("{name}{}", if entry.is_local { LOCAL } else { "" }))
     }
 
-    /// Where a file is written before it gets its name. `writer` is this node, or the member that sends a copy.
+    /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
+    /// sends a copy.
     pub fn unfinished(&self, writer: NodeId) -> PathBuf {
         self.folder.join(format!("{writer}{UNFINISHED}"))
     }
@@ -319,7 +325,8 @@ fn is_unusable(error: &io::Error) -> bool {
     matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
 }
 
-/// The series to add to, unless the key lies behind as many others as are wanted.
+/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `Break` if `key` is
+/// beyond that limit.
 fn admit<'a>(
     held: &'a mut Holdings,
     range: &Range,

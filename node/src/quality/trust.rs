@@ -1,29 +1,33 @@
-//! Decides whether an unanswered probe is the line's loss, or may have been lost inside the cluster. This module does no I/O.
+//! Decides whether an unanswered probe was lost on the subscriber's line, or may have been lost inside the
+//! cluster. This module does no I/O.
 //!
-//! The routers send a reply to any member, which passes it to the prober. Loss is therefore certain only if the members at
-//! which the tunnel's packets arrive work and can be reached. If the packets arrive nowhere, that must hold for all members.
+//! The routers send a reply to any member, which forwards it to the prober. Loss is therefore certain only if
+//! the members that receive the tunnel's packets are working and reachable. If no member receives them, that
+//! must hold for all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-/// How long doubt outlasts its cause. Each line is visited once per second, and must meet it.
+/// How long loss counting stays suspended after a fault has ended. Each line is visited once per second, and
+/// must see the suspension.
 const DOUBT_LASTS: Duration = Duration::from_millis(1_500);
-/// Partitioned members change their announcements one after the other, and in between one of them gets all tunnels. A
-/// longer detour than this shows as silence.
+/// How long loss counting is suspended after a route change in a partition. Partitioned members change their
+/// announcements one after the other, and in between one of them receives all tunnels. A longer detour is
+/// detected because no packets arrive.
 const DETOUR_MAX: Duration = Duration::from_millis(3_500);
 
-/// Why another member may not pass replies to this node.
+/// Why another member may fail to forward probe replies to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Its process has ended, so it attracts no further tunnels.
+    /// The member's process has exited, so the routers send it no more tunnels.
     Down,
-    /// It is unreachable, stalls or drops packets. The routers may still use it.
+    /// The member is unreachable, stalls or drops packets. The routers may still use it.
     Unreliable,
 }
 
-/// What this node knows about the cluster in one second.
+/// This node's view of the cluster's faults in one second.
 #[derive(Debug, Default)]
 pub struct View {
     pub faults: BTreeMap<NodeId, Fault>,
@@ -33,16 +37,17 @@ pub struct View {
     pub has_send_errors: bool,
 }
 
-/// The state of one tunnel.
+/// Tracks for one tunnel whether unanswered probes can be counted as loss.
 #[derive(Debug, Default)]
 pub struct Trust {
-    /// The members at which its packets arrived last.
+    /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
     doubt_until: Duration,
 }
 
 impl Trust {
-    /// Takes the members at which the tunnel's packets arrive now. Returns whether its unanswered probes are loss.
+    /// Updates the state with the members that now receive the tunnel's packets. Returns whether unanswered
+    /// probes are counted as loss.
     pub fn update(&mut self, now: Duration, view: &View, receivers: BTreeSet<NodeId>) -> bool {
         let is_any_unreliable = view.faults.values().any(|fault| *fault == Fault::Unreliable);
         let is_known = !self.receivers.is_empty();
@@ -70,8 +75,9 @@ impl Trust {
 mod tests {
     use super::*;
 
-    /// Each character is a second: the member that receives the tunnel, or `-`. Member 3 has the fault from the third second
-    /// on. The result has `L` where loss counts.
+    /// Simulates one second per character of `receivers`: the member that receives the tunnel, or `-` for
+    /// none. Member 3 has the fault from the third second on. The result has `L` for each second in which
+    /// loss is counted.
     fn verdicts(fault: Option<Fault>, receivers: &str) -> String {
         let mut trust = Trust::default();
         let verdict = |(second, receiver): (u64, char)| {

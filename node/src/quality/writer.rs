@@ -19,15 +19,15 @@ const LOG_TARGET: &str = "holdfast::quality::writer";
 
 /// How often the retention, the quota and the free space are checked.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// The free space that the series leave for the Raft log, besides room for two snapshots. It is twice the level at which
-/// a node warns.
+/// The free space that the series leave for the Raft log, in addition to space for two snapshots. It is twice
+/// the level at which a node warns.
 const RESERVE_BYTES: u64 = (2 * disk_space::FREE_SPACE_MIN_MIB) << 20;
 /// An hour is merged this long after its end, when the last copies have arrived. Members merge at different times.
 const MERGE_DELAY_S: u64 = 200;
 const MERGE_STAGGER_S: u64 = 30;
-/// Bytes that a line needs in a part, generously.
+/// A generous estimate of the bytes that one line needs in a part.
 const PART_BYTES_PER_LINE: u64 = 64;
-/// How long a node that stops waits for another member to take its last part.
+/// How long a stopping node waits for another member to receive its last part.
 const LAST_COPY_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ struct Writer<'a> {
     quality: &'a Quality,
     sender: Sender,
     receiver: Receiver,
-    /// Whether the catalog agrees with the directory. An error casts doubt on that.
+    /// Whether the catalog matches the directory. Cleared after any error, so that the catalog is reloaded.
     is_loaded: bool,
 }
 
@@ -120,7 +120,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A block that cannot be written is dropped.
+    /// Writes the finished blocks to disk. A block that cannot be written is dropped.
     fn write_blocks(&mut self) -> io::Result<()> {
         let (quality, store) = (self.quality, &self.quality.store);
         let oldest = || store.memory().unwritten.front().cloned();
@@ -148,7 +148,8 @@ impl Writer<'_> {
         };
         let me = quality.common.table.published().me();
         let mut others: Vec<NodeId> = lock(&quality.claims).senders(now).collect();
-        // The next member in the ring. A witness often has a small disk.
+        // Prefer the next member by ID, wrapping around. Witnesses come last, because they often have small
+        // disks.
         others.sort_by_key(|node| (members.is_witness(*node), *node < me, *node));
         if let Some((to, chunk)) = self.sender.poll(&quality.store, &others, now)? {
             quality.send(to, &Message::Chunk(chunk));
@@ -160,7 +161,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Does at most one merge, so that events do not wait for long.
+    /// Deletes expired files and merges parts. Does at most one merge per call, so that events do not wait
+    /// long.
     fn upkeep(&mut self) -> io::Result<()> {
         self.load()?;
         let (quality, store, now) = (self.quality, &self.quality.store, clock::unix().as_secs());
@@ -178,7 +180,7 @@ impl Writer<'_> {
             .map(|name| catalog.0[name].bytes)
             .sum();
         drop(catalog);
-        // Making room may delete the sources.
+        // Freeing space may delete the source files.
         if make_room(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {
             let is_own_hour = width == Width::Hour && slice.origin == quality.common.table.published().me();
             store.merge(slice, width, is_own_hour && self.sender.take_is_split(slice.hour))?;
@@ -187,8 +189,9 @@ impl Writer<'_> {
     }
 }
 
-/// Deletes old files until `bytes` more fit into the quota and leave the Raft log its reserve. Returns `false` if they
-/// would not fit even without any file; only what exceeds the limits already is deleted then.
+/// Deletes old files until `bytes` more fit within the quota and the Raft log's reserve stays free. Returns
+/// `false` if they would not fit even with all files deleted. In that case, it deletes only what already
+/// exceeds the limits.
 fn make_room(quality: &Quality, bytes: u64) -> io::Result<bool> {
     let (common, store) = (&quality.common, &quality.store);
     let (quota_mib, used) = (common.config.load().quality.megabytes, store.catalog().bytes());

@@ -1,8 +1,9 @@
-//! Keeps released addresses from other users after a recovery, until the removed members must have stopped forwarding.
+//! Address hold-down after a recovery: a released address is not assigned to a different user until the
+//! removed members must have stopped forwarding.
 //!
-//! The end of the hold-down is stored in table time, which survives a restart, ignores clock steps and never runs faster
-//! than real time. It is kept in a file and not in the table, so that it needs no table version. Members that join
-//! meanwhile learn it from a message.
+//! The end of the hold-down is stored in table time, which survives a restart, ignores clock steps and never
+//! runs faster than real time. It is kept in a file and not in the table, so that it needs no table version.
+//! Members that join meanwhile receive it in a message.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -25,10 +26,11 @@ const LOG_TARGET: &str = "holdfast::recovery::hold_down";
 
 /// Contains the end of the hold-down, in milliseconds of table time.
 pub(super) const FILE: &str = "hold-down";
-/// Well below the second that a new member waits before it asks for tunnel groups.
+/// How often the hold-down is announced. This is well below the second that a new member waits before it
+/// requests tunnel groups.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// The latest end that another member has announced.
+/// The latest end of the hold-down that another member has announced, in milliseconds of table time.
 #[derive(Debug, Default)]
 struct Announced(AtomicU64);
 
@@ -40,13 +42,13 @@ impl Listener for Announced {
     }
 }
 
-/// How long the hold-down lasts after a recovery.
+/// Returns how long the hold-down lasts after a recovery.
 pub fn length(config: &Config) -> Duration {
     let cluster = config.cluster.as_ref();
     cluster.map_or(Duration::ZERO, |cluster| isolation::wait(cluster.isolation_limit))
 }
 
-/// How much of it is left.
+/// Returns the time until the hold-down ends.
 pub fn remaining(shared: &Shared) -> Duration {
     // A poisoned lock belongs to a failed table, which assigns no addresses.
     let pools = shared.engine.subscribers.pools.lock();
@@ -54,7 +56,7 @@ pub fn remaining(shared: &Shared) -> Duration {
     end.saturating_sub(clock::since_boot())
 }
 
-/// The warning for `holdfast status`, while the hold-down lasts.
+/// Returns the warning for `holdfast status` while the hold-down lasts.
 pub fn condition(shared: &Shared) -> Option<Condition> {
     let left = Some(remaining(shared)).filter(|left| !left.is_zero())?;
     Some(ConditionCode::AddressesHeld.with(format!(
@@ -65,7 +67,8 @@ pub fn condition(shared: &Shared) -> Option<Condition> {
     )))
 }
 
-/// Applies the stored hold-down, and keeps it in step with the other members. Call it before logins are accepted.
+/// Applies the stored hold-down, and starts synchronizing it with the other members. Call it before logins
+/// are accepted.
 pub async fn start(shared: &Arc<Shared>) {
     let config = shared.config.load_full();
     let stored = match fs::read_to_string(config.node.data_dir.join(FILE)) {
@@ -91,7 +94,8 @@ fn store(config: &Config, end_ms: u64) -> io::Result<()> {
     super::write_file(&config.node.data_dir, FILE, &format!("{end_ms}\n"))
 }
 
-/// Returns the end. If it is unknown because the file is damaged, the hold-down starts again.
+/// Applies the hold-down to the pools, and returns its end. If `end_ms` is `None` because the file is
+/// damaged, the hold-down starts again.
 async fn apply(shared: &Arc<Shared>, end_ms: Option<u64>) -> u64 {
     while is_running(shared) {
         let node = shared.clone();
@@ -130,12 +134,12 @@ async fn keep(shared: Arc<Shared>, mut end_ms: u64) {
         let (config, heard_ms) = (shared.config.load_full(), announced.0.load(Relaxed));
         if heard_ms > end_ms {
             (end_ms, is_active) = (apply(&shared, Some(heard_ms)).await, true);
-            // Without the file, this node learns of the hold-down again after a restart.
+            // If the write fails, another member announces the hold-down again after a restart.
             let _ = spawn_blocking(move || store(&config, heard_ms)).await;
         } else if is_active && remaining(&shared).is_zero() {
             is_active = false;
             tracing::info!(target: LOG_TARGET, "the hold-down after the promotion or recovery has ended");
-            // A file that stays names a time in the past.
+            // A leftover file is harmless, because its time is in the past.
             let _ = spawn_blocking(move || super::remove_file(&config.node.data_dir, FILE)).await;
         } else if is_active {
             members

@@ -17,7 +17,7 @@ const FILE: &str = "last-heard";
 /// Tunnel ID, session ID, and milliseconds since boot.
 type Entry = (u16, u16, u64);
 
-/// The times that the previous process has saved.
+/// The time of each session's last packet, as saved by the previous process.
 #[derive(Debug, Default)]
 pub struct LastHeard(Vec<Entry>);
 
@@ -38,12 +38,12 @@ impl LastHeard {
     /// Reads and removes the file. Without it, some sessions are billed for less time.
     pub(super) fn take(data_dir: &Path) -> Self {
         let text = fs::read(data_dir.join(FILE)).unwrap_or_default();
-        // The next promotion overwrites a file that stays.
+        // If the removal fails, the next promotion overwrites the file.
         let _ = fs::remove_file(data_dir.join(FILE));
         Self(serde_json::from_slice(&text).unwrap_or_default())
     }
 
-    /// Call this when the directory has all sessions.
+    /// Copies the saved times into the sessions. Call this after the directory has been filled.
     pub fn restore(self, directory: &Directory) {
         for (tunnel, session, heard_ms) in self.0 {
             let ids = TunnelId::new(tunnel).zip(SessionId::new(session));

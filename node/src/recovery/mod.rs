@@ -29,7 +29,7 @@ const TABLE_FILES: [&str; 2] = ["segment-", "snapshot-"];
 /// # Errors
 /// The data directory cannot be written.
 pub fn begin_alone(config: &Config, survivor: Survivor<DiskLog>) -> Result<u64, String> {
-    // First, so that no crash leaves a recovered node without its hold-down.
+    // Store the hold-down first, so that a crash cannot leave a recovered node without it.
     if survivor.members().all().len() > 1 {
         hold_down::begin(config, survivor.table()).map_err(|error| error.to_string())?;
     }
@@ -49,8 +49,8 @@ pub fn back_up(data_dir: &Path) -> io::Result<PathBuf> {
     })
 }
 
-/// The lower half of a generation. If several members are recovered, the one with the lowest ID supersedes the others.
-/// The random part tells two recoveries of the same node apart.
+/// Returns the lower 32 bits of the new cluster generation. If several members are recovered, the one with
+/// the lowest ID supersedes the others. The random part distinguishes two recoveries of the same node.
 fn precedence(node: NodeId, members: &Members, random: u32) -> u32 {
     let rank = members.all().range(..node).count() as u32;
     !rank << 24 | random >> 8

@@ -1,7 +1,7 @@
-//! Remembers that the cluster was recovered without this node.
+//! Marks the data directory as obsolete when the cluster was recovered without this node.
 //!
-//! Such a node exits, and its supervisor restarts it. If it had been promoted too, it needs no quorum, and would serve
-//! from its obsolete table whenever the other node is unreachable. A marker file prevents that.
+//! Such a node exits, and its supervisor restarts it. If it had been promoted too, it needs no quorum, and
+//! would serve from its obsolete table whenever the other node is unreachable. A marker file prevents that.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,7 +24,8 @@ pub fn is_marked(data_dir: &Path) -> bool {
     data_dir.join(MARKER).exists()
 }
 
-/// Why this node must not serve without other members, if its data is obsolete.
+/// Returns an error message if this node's data is obsolete, so that the node must not serve without other
+/// members.
 pub fn refusal(config: &Config) -> Option<String> {
     let (node, data_dir) = (config.node.id, &config.node.data_dir);
     is_marked(data_dir).then(|| {
@@ -67,7 +68,8 @@ pub(super) fn unmark(data_dir: &Path) -> io::Result<()> {
     super::remove_file(data_dir, MARKER)
 }
 
-/// The marker goes last, so the next start completes an interrupted move.
+/// Moves the table's files to a backup directory. The marker is removed last, so the next start completes an
+/// interrupted move.
 fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
     let lock = File::open(data_dir.join(LOCK_FILE))?;
     lock.try_lock()?;
@@ -77,7 +79,7 @@ fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
     Ok(backup)
 }
 
-/// Passes all events on, and writes the marker before the event that makes the daemon exit.
+/// Wraps a peer event handler, and writes the marker file before the event that makes the daemon exit.
 #[derive(Debug)]
 pub struct Marking<E> {
     pub events: E,

@@ -16,22 +16,23 @@ use crate::peers::{Frame, Hello, PeerEvents, Peers, PeersConfig};
 
 /// How long a member may take to accept a connection. A lost SYN is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a frozen member may take to connect to this node and say so.
+/// How long a frozen member may take to connect to this node and report that it is frozen.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Members with their cluster addresses.
 pub type Addresses = BTreeMap<NodeId, MemberAddress>;
 
-/// What a name says about its member while no DNS server answers.
+/// How to treat a member whose host name cannot be resolved because no DNS server answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WithoutDns {
-    /// Nothing else is known, so the member may be running.
+    /// Assume that the member is running, because there is no other information.
     MayRun,
-    /// The caller has its own connections to the members. The DNS server may have died with the member.
+    /// Ignore the member, because the caller also checks its own connections. The DNS server may have failed
+    /// together with the member.
     Ignore,
 }
 
-/// The configured addresses of these members.
+/// Returns the configured addresses of `nodes`.
 ///
 /// # Errors
 /// A member is missing from the configuration.
@@ -51,7 +52,7 @@ pub fn addresses(config: &Config, nodes: &[NodeId]) -> Result<Addresses, String>
     nodes.iter().map(address).collect()
 }
 
-/// The members whose cluster address accepts a connection. Blocks.
+/// Returns the members whose cluster address accepts a connection. Blocks.
 pub fn answering(addresses: &Addresses, without_dns: WithoutDns) -> Addresses {
     let connects = |address: &MemberAddress| match address.to_string().to_socket_addrs() {
         Ok(mut found) => found.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
@@ -77,12 +78,12 @@ pub fn describe(answering: &Addresses) -> String {
     answering.iter().map(each).collect::<Vec<_>>().join(", ")
 }
 
-/// The members that report a failed session table. This node's daemon must be stopped. Blocks.
+/// Returns the members that report a failed session table. This node's daemon must be stopped. Blocks.
 ///
 /// # Errors
 /// This node's cluster address or certificate cannot be used.
 pub fn frozen(config: &Config, answering: &Addresses) -> Result<BTreeSet<NodeId>, String> {
-    // A fresh node supersedes no member and is refused by none.
+    // Connect as a node without data, which neither supersedes a member nor is refused by one.
     let fresh = Lineage {
         generation: 0,
         fresh: true,

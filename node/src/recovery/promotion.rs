@@ -40,16 +40,17 @@ const REPLY_DELAY: Duration = Duration::from_millis(200);
 /// A session table that takes longer to answer could not be stopped either.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether this process is to be replaced. That concerns the whole process, whether the node has started or not.
+/// Whether the process must restart for a promotion. It is a static because it applies both during and after
+/// the node's startup.
 static RESTART: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
-/// What the next process finds in the data directory.
+/// The contents of the marker file, which makes the next process complete the promotion.
 #[derive(Debug, Serialize, Deserialize)]
 struct Marker {
-    /// The kernel's ID of this boot, and the time since then at which the other members were checked.
+    /// The kernel's boot ID. `checked` is the time since that boot at which the other members were checked.
     boot: String,
     checked: Duration,
-    /// The kernel names a process that it starts from `/proc/self/exe` "exe".
+    /// The process name to restore. A process that is started from `/proc/self/exe` would be named "exe".
     process_name: String,
 }
 
@@ -62,10 +63,12 @@ pub struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// Checks that the node may be promoted, and with `force` begins the restart. The result only names the node.
+    /// Checks that the node may be promoted, and with `force` begins the restart. The returned status
+    /// contains only the node ID.
     ///
     /// # Errors
-    /// Why nothing was changed. Without `force`, that includes what would be done.
+    /// The promotion is refused, or `force` is not set. In the latter case, the message describes what the
+    /// promotion would do.
     pub async fn promote(self, force: bool) -> Result<ClusterStatus, ApiError> {
         let refused = |code, why: String| ApiError::new(code, format!("nothing was changed: {why}"));
         let plan = self
@@ -94,7 +97,7 @@ impl Candidate<'_> {
         })
     }
 
-    /// Returns the description of the promotion.
+    /// Checks the preconditions, and returns a description of what the promotion would do.
     async fn check(self) -> Result<String, String> {
         let node = self.config.node.id;
         self.refusal().map_or(Ok(()), Err)?;
@@ -117,7 +120,7 @@ impl Candidate<'_> {
         ))
     }
 
-    /// What speaks against this node, whatever the others do.
+    /// Returns the reason why this node cannot be promoted, regardless of the state of the other members.
     fn refusal(self) -> Option<String> {
         let (node, group) = (self.config.node.id, self.members.group());
         let why = match () {
@@ -142,7 +145,7 @@ impl Candidate<'_> {
 
     async fn check_gone(self, lost: &[NodeId]) -> Result<(), String> {
         let mut running = others::addresses(self.config, lost)?;
-        // The lease outlasts a quorum that was lost a moment ago.
+        // Wait for the current lease to expire, because it stays valid briefly after the quorum is lost.
         let lease = || self.members.fresh_until().saturating_sub(clock::since_boot());
         sleep(lease().min(Timers::TIMEOUT_MAX)).await;
         let addresses = running.clone();
@@ -166,7 +169,7 @@ impl Candidate<'_> {
     }
 }
 
-/// Tells the operator of a pair without a quorum what to do.
+/// Returns a warning that recommends a promotion, if this node is the survivor of a two-node cluster.
 pub fn advice(node: NodeId, members: &Members) -> Option<Condition> {
     let group = members.group();
     let other = group.voters.iter().find(|voter| **voter != node)?;

@@ -1,8 +1,8 @@
-//! Decides how a node with an empty data directory starts under `[cluster] automatic`: it founds the cluster together
-//! with the other nodes, or joins a running cluster.
+//! Decides how a node with an empty data directory starts under `[cluster] automatic`: it bootstraps the
+//! cluster together with the other nodes, or joins a running cluster.
 //!
-//! The node asks the other nodes before it takes part in Raft. It uses separate connections and reopens them
-//! periodically, because members report what they remember only when they connect.
+//! The node queries the other nodes before it takes part in Raft. It uses separate connections and reopens
+//! them periodically, because members report their membership history only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -22,28 +22,30 @@ use crate::members::joining::Knock;
 use crate::metrics::Metrics;
 use crate::peers::{Frame, Hello, Past, PeerEvents, Peers, PeersConfig, PeersHandle, StartError};
 
-/// How long connections stay before they are made anew.
+/// How often the connections are reopened.
 const ROUND: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(50);
 const KNOCK: Duration = Duration::from_secs(1);
 
-/// What the others make of this node.
+/// How this node must start, according to the membership history that the other nodes report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Finding {
-    /// The cluster is about to begin, or has begun and waits for this node.
+    /// This node is an initial member. The cluster is about to be bootstrapped, or already runs and expects
+    /// this node.
     Founds,
-    /// It runs without this node.
+    /// The cluster runs without this node, so this node must join it.
     Joins,
-    /// It runs, and this node was part of it.
+    /// This node has been an active member of the running cluster, so it has lost its disk.
     HasLost,
-    /// These have not been heard, without whom no cluster is founded.
+    /// These nodes have not connected yet, and the cluster cannot be bootstrapped without them.
     Waits(Vec<NodeId>),
 }
 
-/// Whether the node is to join a cluster that runs; otherwise it is one of its founders. Takes as long as the others take.
+/// Returns `true` if the node must join a running cluster, and `false` if it is an initial member. Waits for
+/// the other nodes without a timeout.
 ///
 /// # Errors
-/// This node cannot speak to others at all.
+/// The transport to the other members cannot be started.
 pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Result<bool, StartError> {
     let me = config.node.id;
     let listed = config.members.iter().map(|member| member.id);
@@ -61,7 +63,7 @@ pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Re
         let heard = Heard::default();
         let peers = Peers::start(peers, heard.clone())?;
         let finding = ask(me, boot, &others, &peers, &heard, waits).await;
-        // It waits for its thread.
+        // `stop` blocks until the transport's thread has exited.
         let _ = tokio::task::spawn_blocking(move || peers.stop()).await;
         match finding {
             Finding::Founds => return Ok(false),
@@ -71,7 +73,7 @@ pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Re
     }
 }
 
-/// One round; ends early once it is clear what to do.
+/// Evaluates the other nodes' reports for up to `ROUND`. Returns early when the node can bootstrap or join.
 async fn ask(
     me: NodeId,
     boot: u64,
@@ -99,7 +101,7 @@ fn judge(me: NodeId, others: &BTreeSet<NodeId>, heard: &BTreeMap<NodeId, Past>) 
     let missing = others.iter().filter(|node| !heard.contains_key(node));
     let mut running = heard.values().filter(|past| !past.group.is_empty()).peekable();
     if running.peek().is_none() {
-        // Some of those who are missing may remember a cluster: all have to be there once.
+        // A missing node may belong to an existing cluster, so bootstrapping needs a report from every node.
         let missing: Vec<NodeId> = missing.copied().collect();
         return match missing.is_empty() {
             true => Finding::Founds,
@@ -108,7 +110,7 @@ fn judge(me: NodeId, others: &BTreeSet<NodeId>, heard: &BTreeMap<NodeId, Past>) 
     }
     let mut belongs = false;
     for past in running.filter(|past| past.group.contains(&me)) {
-        // It was being taken in, and has no part in anything yet.
+        // This node was only a learner, so the cluster does not depend on its data.
         if past.learners.contains(&me) {
             return Finding::Joins;
         }
@@ -124,7 +126,7 @@ fn judge(me: NodeId, others: &BTreeSet<NodeId>, heard: &BTreeMap<NodeId, Past>) 
 }
 
 impl Finding {
-    /// In words; `None`: nothing any more.
+    /// Describes what the node is waiting for. Returns `None` if it can proceed.
     fn waits_for(&self, me: NodeId) -> Option<String> {
         match self {
             Self::Founds | Self::Joins => None,
@@ -145,7 +147,8 @@ impl Finding {
     }
 }
 
-/// Has the others take this node in, for as long as it is awaited.
+/// Under `[cluster] automatic`, sends join requests periodically while this node is not a voter. Runs until
+/// the future is dropped.
 pub async fn knock(config: &Config, members: Option<&Arc<Members>>) -> Infallible {
     let (Some(members), node) = (members.filter(|_| config.is_automatic()), config.node.id) else {
         return pending().await;
@@ -158,7 +161,7 @@ pub async fn knock(config: &Config, members: Option<&Arc<Members>>) -> Infallibl
     }
 }
 
-/// What those who were connected remember.
+/// The membership history that each node reported when it connected.
 #[derive(Clone, Debug, Default)]
 struct Heard(Arc<Mutex<BTreeMap<NodeId, Past>>>);
 
@@ -168,7 +171,7 @@ impl Heard {
     }
 }
 
-/// Nothing but their first words counts.
+/// Only the Hello of each connection is used.
 impl PeerEvents for Heard {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
 
@@ -188,12 +191,13 @@ impl PeerEvents for Heard {
 mod tests {
     use super::*;
 
-    /// What node 3 finds, of three, by what the others remember: the group, and who has run.
+    /// Returns the decision of node 3 of 3. Each entry of `said` has a reporting node, its Raft members, and
+    /// the nodes that have run before.
     fn finds(said: &[(u64, &[u64], &[u64])]) -> Finding {
         finds_as(3, said)
     }
 
-    /// The same of any node; from 4 on they have no vote yet.
+    /// Returns the decision of node `me`. Nodes with an ID of 4 or higher are learners.
     fn finds_as(me: u64, said: &[(u64, &[u64], &[u64])]) -> Finding {
         let others = [1, 2].map(NodeId::new).into();
         let past = |group: &[u64], known: &[u64]| Past {

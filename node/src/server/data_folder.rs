@@ -1,10 +1,10 @@
 //! Checks that the data directory matches the running cluster, before this node takes part in Raft.
 //!
-//! Raft trusts its members' storage. A member that votes after losing its disk can undo what it had acknowledged, and a
-//! member with the log of another Raft group makes two clusters assign the same addresses. Members therefore report in
-//! their Hello what they remember of each other. A node with the wrong directory detects the mismatch, refuses to
-//! start, and says why. Older versions do not send this information; with them, `ReplicaError::EntriesLost` is the only
-//! protection.
+//! Raft trusts its members' storage. A member that votes after losing its disk can undo what it had
+//! acknowledged, and a member with the log of another Raft group makes two clusters assign the same
+//! addresses. Members therefore report their membership history in their Hello. A node with the wrong
+//! directory detects the mismatch and refuses to start, with an explanation. Older versions do not send this
+//! information; with them, `ReplicaError::EntriesLost` is the only protection.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,19 +21,19 @@ use crate::recovery::obsolete;
 
 const LOG_TARGET: &str = "holdfast::server::data_folder";
 
-/// The file in the data folder that says which cluster it belongs to.
+/// The file in the data directory that contains the cluster ID.
 const FILE: &str = "cluster";
 
-/// How long those members are waited for who say nothing, where the others are enough to go on.
+/// How long to wait for the Hello of every member, even if enough members have already reported.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often it is looked who has been heard.
+/// How often to check which members have reported.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How often a node that waits says so.
+/// How often a waiting node logs a warning.
 const REMINDER: Duration = Duration::from_secs(10);
 
-/// Whether a folder may be this configuration's, whoever else runs; why not, otherwise.
+/// Checks that the data directory matches the configuration, without contacting other members.
 pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
     let folder = config.node.data_dir.display();
     let Some(cluster) = &config.cluster else {
@@ -47,7 +47,8 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
             nodes(&past.group)
         ));
     };
-    // Any other node cannot serve without a quorum.
+    // Obsolete data is dangerous only on the sole voter, because any other node cannot serve without a
+    // quorum.
     let is_only_voter = past.group.len() == past.learners.len() + 1;
     if let Some(why) = obsolete::refusal(config).filter(|_| is_only_voter) {
         return Err(why);
@@ -68,14 +69,15 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
     }
 }
 
-/// On a disk that is full it is noted next time.
+/// Writes the cluster ID file. If the disk is full, the next start tries again.
 fn note_cluster(file: &Path, id: &str) {
     if let Err(error) = fs::write(file, format!("{id}\n")) {
         tracing::debug!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
     }
 }
 
-/// Waits until enough members have said what they remember; why this node must not take part, otherwise.
+/// Waits until enough members have reported their membership history. Returns an error if a report
+/// contradicts this node's log.
 pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> Result<(), String> {
     let me = config.node.id;
     let others = config.members.len().saturating_sub(1);
@@ -83,15 +85,16 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
     loop {
         let theirs = members.agreements().pasts();
         let is_over = started.elapsed() >= PATIENCE || theirs.len() >= others;
-        // After a promotion, a joining node may first hear a node with obsolete data, which the promoted one overrules.
+        // After a promotion, the first report may come from a node with obsolete data. A joining node
+        // therefore waits for the promoted node's report, which overrules it.
         let is_certain = is_over || memory != Memory::Joins;
         if let Some(why) = contradiction(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));
         }
         let goes_on = match memory {
-            // Without a quorum it could do nothing anyway.
+            // Wait for a majority, because the node could do nothing without a quorum anyway.
             Memory::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
-            // It has no vote until others give it one.
+            // A joining node is harmless, because it cannot vote until the members add it.
             Memory::Joins => is_over,
             Memory::Of(past) => past.group != [me] || is_over,
         };
@@ -111,14 +114,14 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
     }
 }
 
-/// What the log of a node that starts holds.
+/// The state of a starting node's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Memory<'a> {
-    /// Nothing, and the node is to join a cluster that runs.
+    /// The log is empty, and the node will join a running cluster.
     Joins,
-    /// Nothing.
+    /// The log is empty, and the node is an initial member.
     None,
-    /// This.
+    /// The log contains this membership history.
     Of(&'a Past),
 }
 
@@ -132,12 +135,13 @@ impl<'a> Memory<'a> {
     }
 }
 
-/// What the others remember of this node that it does not.
+/// Returns an error message if another member's report shows that this node has lost its disk or has another
+/// cluster's log.
 fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>) -> Option<String> {
     match memory {
         Memory::None | Memory::Joins => theirs
             .iter()
-            // Who was removed may join again.
+            // A removed node may join again.
             .find(|(_, past)| {
                 past.known.contains(&me) && (memory == Memory::None || past.group.contains(&me))
             })
@@ -155,7 +159,8 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
             .iter()
             .find(|(node, past)| {
                 let shares = |member: &NodeId| *member != me && group.contains(member);
-                // One that we know to have run was removed, and may not have heard of it.
+                // A non-member that has run in this cluster was removed, and may not have received its
+                // removal yet.
                 let is_foreign = !group.contains(node) && !known.contains(node);
                 past.group.contains(&me) && is_foreign && !past.group.iter().any(shares)
             })
@@ -236,18 +241,18 @@ mod tests {
             text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
             "{text}"
         );
-        // Node 4 was added, or this node removed, while it was away.
+        // While this node was down, node 4 was added or this node was removed.
         let three = remembers(&[1, 2, 3], &[1, 2, 3]);
         let added = heard(&[(4, &[1, 2, 3, 4], &[])]);
         assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &added), None);
         let removed = heard(&[(1, &[1, 2], &[])]);
         assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &removed), None);
-        // A node that was alone takes in others, which are empty.
+        // A standalone node grows into a cluster by adding empty nodes.
         assert_eq!(
             contradiction(NodeId::new(3), Memory::Of(&alone), &heard(&[(1, &[], &[])])),
             None
         );
-        // One that removed all others; the last of them does not know of it yet.
+        // This node has removed all other members, and node 1 has not received its removal yet.
         let last = remembers(&[3], &[1, 2, 3]);
         let unaware = heard(&[(1, &[1, 3], &[1, 2, 3])]);
         assert_eq!(contradiction(NodeId::new(3), Memory::Of(&last), &unaware), None);

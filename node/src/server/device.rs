@@ -14,13 +14,14 @@ use crate::io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunErr
 
 const LOG_TARGET: &str = "holdfast::server::device";
 
-/// How long a TUN device that is busy is waited for.
+/// How long to wait for a busy TUN device.
 const TUN_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How often it is looked at meanwhile.
+/// The time between attempts to open a busy TUN device.
 const TUN_RETRY: Duration = Duration::from_millis(20);
 
-/// The TUN device, or why there is none: a node without one takes no calls, unless it is told to.
+/// Opens the TUN device, or adopts the one that the previous process has left. The inner error is the reason
+/// why the node runs without one. Such a node refuses calls, unless `[tun] enabled` allows them.
 pub fn open_tun(
     config: &Config,
     queues: usize,
@@ -83,7 +84,8 @@ pub fn open_tun(
     }
 }
 
-/// A predecessor that was just killed has its device until the kernel has taken that down, which can take two seconds.
+/// Opens the TUN device, and retries while it is busy. The kernel can take two seconds to remove the device
+/// of a killed process.
 fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
     let deadline = clock::since_boot() + TUN_PATIENCE;
     loop {
@@ -94,7 +96,8 @@ fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
     }
 }
 
-/// Beats and announcements, of a node behind an anycast address that has a device to carry it.
+/// Starts the heartbeats and route announcements for the anycast address. Returns `None` without an anycast
+/// address or a TUN device.
 pub fn start_presence(
     config: &Config,
     tun: Option<&Tun>,
@@ -110,7 +113,7 @@ pub fn start_presence(
     Ok(Presence::start(config, tun.link(), leash, pulses)?.map(Arc::new))
 }
 
-/// Whoever routes to the device what comes and goes with sessions and reloads.
+/// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
 pub fn start_routes(
     config: &Config,
     tun: Option<&Tun>,
@@ -130,7 +133,7 @@ pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
     }
 }
 
-/// Has connection tracking pass over subscribers and LACs, where it is to.
+/// Exempts the traffic of subscribers and LACs from connection tracking, unless `[tun] conntrack` is set.
 pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
     if config.tun.conntrack || !has_tun {
         return None;
@@ -150,7 +153,7 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
     .ok()
 }
 
-/// Nobody dials in from elsewhere.
+/// Whether the node listens only on loopback addresses, so that no remote LAC can connect.
 pub fn is_tried_out(config: &Config) -> bool {
     config
         .node
@@ -159,7 +162,8 @@ pub fn is_tried_out(config: &Config) -> bool {
         .all(|address| address.ip().is_loopback())
 }
 
-/// The interfaces that are named for the fast path. `None`: it is not wanted, or nobody can dial in from elsewhere.
+/// Returns the interfaces that are configured for the fast path. Returns `None` if the fast path is disabled,
+/// which is the default on a node that listens only on loopback.
 fn fast_interfaces(config: &Config) -> Option<&[String]> {
     match &config.tun.fast_path {
         _ if config.tun.enabled == TunMode::Never => None,
@@ -169,7 +173,8 @@ fn fast_interfaces(config: &Config) -> Option<&[String]> {
     }
 }
 
-/// Starts the fast path if it is wanted. Otherwise the inherited hooks are closed, which detaches the previous program.
+/// Starts the fast path if it is enabled. Otherwise the inherited hooks are closed, which detaches the
+/// previous XDP program.
 pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: Succession) {
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
@@ -186,7 +191,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
     dataplane.start_fast_path(place, succession);
 }
 
-/// Whether the fast path is to outlive the process.
+/// Whether the fast path should keep forwarding after the process exits.
 pub fn lingers(config: &Config) -> bool {
     fast_interfaces(config).is_some()
         && !config.tun.linger.is_zero()

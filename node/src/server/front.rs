@@ -13,7 +13,7 @@ use crate::metrics::{Limit, Metrics};
 use crate::operator::{Watched, frozen};
 use crate::web;
 
-/// Both, and what is said there as long as nobody else answers.
+/// The control socket and the HTTP endpoints, with the status that they report during startup.
 #[derive(Debug)]
 pub struct Front {
     pub waits: Arc<Waits>,
@@ -25,7 +25,7 @@ pub struct Front {
     metrics: Arc<Metrics>,
 }
 
-/// What is said by HTTP: while the node starts that it does, then how it is.
+/// Serves the health and metrics pages: first from the startup status, then from the running node.
 #[derive(Debug)]
 struct Answers {
     waits: Arc<Waits>,
@@ -33,7 +33,8 @@ struct Answers {
 }
 
 impl Front {
-    /// Opens both. To be called when no other process has the data folder.
+    /// Opens the control socket and the HTTP endpoints. Call it only after this process has locked the data
+    /// directory.
     pub async fn open(config: &Config, metrics: &Arc<Metrics>) -> Result<Self, StartError> {
         let waits = Arc::new(Waits::new(config.node.id));
         let listener = Listener::bind(&config.api.socket, config.api.mode)?;
@@ -61,7 +62,8 @@ impl Front {
         Ok(front)
     }
 
-    /// Serves HTTP at the addresses that the node's own interface brings, once it is there.
+    /// Starts serving HTTP on the addresses of the TUN interface. Call it after that interface has been
+    /// created.
     pub async fn open_on_tun(&self, config: &Config) -> Result<(), StartError> {
         self.serve_http(config, true).await
     }
@@ -89,13 +91,13 @@ impl Front {
         }
         let http = http::Sockets::open(http.as_ref()).await?;
         for task in http.serve(&self.pages, &self.slots) {
-            // Until the process ends: what watches it is to hear that it stops.
+            // The task runs until the process exits, so that monitoring can see that the node is stopping.
             tokio::spawn(task);
         }
         Ok(())
     }
 
-    /// Awaits a step of the start, and says meanwhile at the operator's socket what the node waits for.
+    /// Awaits a startup step, and meanwhile answers requests on the control socket with the startup status.
     pub async fn during<T>(&self, step: impl Future<Output = T>) -> T {
         tokio::select! {
             done = step => done,
@@ -103,7 +105,7 @@ impl Front {
         }
     }
 
-    /// From now on the node speaks for itself.
+    /// Switches the health and metrics pages from the startup status to the running node.
     pub fn hand_over(&self, watched: Arc<Watched>) {
         let _ = self.pages.watched.set(watched);
     }

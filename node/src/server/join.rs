@@ -17,7 +17,8 @@ use crate::table::TableHandle;
 use crate::table::detector::Membership;
 use crate::table::incoming::Incoming;
 
-/// Connects this node to the other members; `None` for a node alone. What comes in waits for the table's thread and the shards.
+/// Connects this node to the other members. Returns `None` on a standalone node. Incoming messages are queued
+/// until the table's thread and the shards run.
 pub fn join(
     config: &Config,
     boot: u64,
@@ -50,7 +51,8 @@ pub fn join(
     ))))
 }
 
-/// The failure detector of this node. It looks after the members that the Raft group has, whatever the configuration says.
+/// Creates this node's failure detector. It monitors the members of the Raft group, which may differ from the
+/// configured members.
 pub fn membership(
     config: &Config,
     boot: u64,

@@ -56,10 +56,11 @@ use crate::watchers::{
 
 const LOG_TARGET: &str = "holdfast::server";
 
-/// Runs a node until it is told to stop. `leash` leads to the parent process, if there is one.
+/// Runs a node until a signal, a command or a failure stops it. `leash` is the connection to the parent
+/// process, if there is one.
 ///
 /// # Errors
-/// What kept it from starting, in words for the operator.
+/// The node could not start. The message is meant for the operator.
 pub fn run(
     config: Config,
     source: ConfigSource,
@@ -69,7 +70,8 @@ pub fn run(
     host::keep_files_private();
     let system = actix::System::new();
     system.block_on(async move {
-        // Before anything can be seen from outside: whoever sees the node may want to stop it.
+        // Install the handlers before the node becomes visible from outside, because a stop signal may follow
+        // at once.
         let mut signals = Signals::install();
         let (stop, stops) = mpsc::channel(4);
         let is_member = config.cluster.is_some();
@@ -141,7 +143,7 @@ pub fn run(
     })
 }
 
-/// Starts what looks at something again and again until the node stops.
+/// Starts the background tasks, which run until the node stops.
 fn watch(node: &Node) -> Vec<JoinHandle<()>> {
     let (shared, process) = (&node.shared, &node.process);
     if let Some(text) = process.unsupervised() {
@@ -195,7 +197,7 @@ async fn end_freeze(sources: serving::Sources, stop: mpsc::Sender<Stop>) {
     }
 }
 
-/// What the operating system may want of the process.
+/// The Unix signals that the daemon handles.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -212,7 +214,7 @@ impl Signals {
         }
     }
 
-    /// SIGTERM or SIGINT.
+    /// Waits for SIGTERM or SIGINT.
     async fn stop(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
@@ -221,7 +223,7 @@ impl Signals {
     }
 }
 
-/// Serves signals until something says stop.
+/// Handles signals and configuration reloads until the node must stop, and returns the reason.
 async fn wait(
     backend: &NodeBackend,
     signals: &mut Signals,
@@ -244,7 +246,7 @@ async fn wait(
                 }
             }
             _ = signals.hangup.recv() => {
-                // What changed is logged by the reload itself.
+                // The reload logs its own result.
                 let _ = backend.reload_on_request().await;
             }
             stop = stops.recv() => return stop.unwrap_or(Stop::Keep),
@@ -252,7 +254,8 @@ async fn wait(
     }
 }
 
-/// The configuration and what it names, if changes are looked for.
+/// Returns the files to watch for changes: the configuration file and the files that it refers to. Returns
+/// none if `file` is `None`.
 fn own_files(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
     let with_named = |file| std::iter::once(file).chain(config.files());
     file.into_iter()
@@ -261,5 +264,5 @@ fn own_files(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
         .collect()
 }
 
-/// How long the end of the sessions may take before the process ends all the same.
+/// How long a stopping node waits for its sessions to disconnect before it exits anyway.
 const DISCONNECT_PATIENCE: Duration = Duration::from_secs(40);

@@ -15,29 +15,30 @@ use crate::table::{ReplyTo, TableHandle};
 
 const LOG_TARGET: &str = "holdfast::server::ownership";
 
-/// How long a node of one waits for itself to lead and take its groups. A member of a cluster waits for a quorum as long as it
-/// takes.
+/// How long a standalone node may take to become leader and take its groups. A cluster member waits for a
+/// quorum without a timeout.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often readiness is looked at.
+/// How often to check whether the session table has caught up.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// A proposal that has not been judged by then is made again.
+/// A proposal that has no result after this time is repeated.
 const ANSWER: Duration = Duration::from_millis(500);
 
-/// How often a node that waits for a quorum says so.
+/// How often a node that waits for a quorum logs a warning.
 const REMINDER: Duration = Duration::from_secs(10);
 
-/// Why no groups were taken.
+/// An error in taking ownership of the node's groups.
 #[derive(Debug)]
 pub enum TakeError {
-    /// The table does not answer, or refuses.
+    /// The session table does not answer, or rejects the proposal.
     NotReady(String),
-    /// The configuration is not the cluster's.
+    /// This node's configuration conflicts with the cluster's.
     Disagrees(String),
 }
 
-/// Takes the groups that this node had, or all of them where it is alone. Gives the incarnation of this process.
+/// Takes the groups that this node owned before, or all groups on a standalone node. Returns the incarnation
+/// number of this process.
 pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members>) -> Result<u64, TakeError> {
     let (node, in_cluster) = (config.node.id, members.is_some());
     let (started, mut said) = (Instant::now(), Instant::now());
@@ -58,7 +59,8 @@ pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members
         }
         if table.published().caught_up() {
             let leader = table.published().status().leader_id;
-            // The leader's Hello was heard before its answer that we are caught up.
+            // The leader's Hello is available here, because it arrives before the leader confirms that this
+            // node has caught up.
             if let Some(why) = members.and_then(|members| members.agreements().refusal(leader)) {
                 return Err(TakeError::Disagrees(why));
             }
@@ -75,7 +77,7 @@ fn remind(node: NodeId, waited: Duration, members: Option<&Members>) {
     tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", waits_for(node, members));
 }
 
-/// `None`: ask again.
+/// Proposes `Take` once, and returns the incarnation number. Returns `None` if the caller must retry.
 async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
     let Some((take, generation)) = table
         .ask(move |table| (take_command(table, node, in_cluster), table.generation()))
@@ -88,10 +90,10 @@ async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Resul
     table.propose(ReplyTo::Waiter(waiter), take);
     match timeout(ANSWER, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(Some(incarnation)),
-        // The table that we read was behind.
+        // The local copy of the table was out of date.
         Ok(Ok(Verdict::Refused(Refusal::StaleIncarnation { .. }))) => Ok(None),
         Ok(Ok(Verdict::Refused(refusal))) => Err(refusal.to_string()),
-        // Lost on its way, or with a leader.
+        // The proposal was lost in transit or in a leader change.
         Ok(Err(_)) | Err(_) => Ok(None),
     }
 }

@@ -16,11 +16,11 @@ use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::server::shards";
 
-/// A control thread that handles nothing for this long hangs, and be it the timers that it looks at every 10 ms. Much to do
-/// between two of these is no hang: actors of a takeover, all the tunnels born at once.
+/// A control thread is considered hung if it handles nothing for this long, not even its 10 ms timer tick. A
+/// long backlog between two ticks, such as restoring all tunnels in a failover, is not a hang.
 const PULSE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Keeps one Arbiter a shard alive.
+/// Runs one Arbiter per shard, and restarts it if it dies.
 #[derive(Debug)]
 pub struct Supervisor {
     stopping: Arc<AtomicBool>,
@@ -51,7 +51,7 @@ impl Supervisor {
     }
 }
 
-/// Starts a shard's Arbiter and waits for its root actor's end, again and again.
+/// Starts a shard's Arbiter, and restarts it whenever its root actor ends.
 async fn watch(
     shared: Arc<Shared>,
     index: usize,
@@ -95,7 +95,7 @@ async fn watch(
             "the shard's control thread died; actor restarted, restoring its tunnels from the session table"
         );
         arbiter.stop();
-        // Its actors must be gone before their successors are born.
+        // The old Arbiter's actors must be gone before their replacements start.
         let _ = tokio::task::spawn_blocking(move || arbiter.join()).await;
         why = Restore::AfterCrash;
     }

@@ -61,49 +61,49 @@ const LOG_TARGET: &str = "holdfast::server::start";
 /// Why the node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The log or the table.
+    /// The Raft log or the stored session table cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Raft.
+    /// The Raft replica cannot be started.
     #[error(transparent)]
     Replica(#[from] ReplicaError),
-    /// UDP.
+    /// A UDP socket cannot be opened.
     #[error(transparent)]
     Socket(#[from] SocketError),
-    /// The interface towards the core, where the configuration insists on it.
+    /// The TUN interface cannot be opened, and the configuration requires it.
     #[error("{0} ([tun] enabled is \"always\"; with \"auto\" the node would start but refuse calls)")]
     Tun(TunError),
-    /// The connections to the other members.
+    /// The transport to the other members cannot be started.
     #[error(transparent)]
     Peers(#[from] peers::StartError),
-    /// The operator's socket.
+    /// The control socket cannot be bound.
     #[error(transparent)]
     Api(#[from] BindError),
-    /// Health and metrics.
+    /// The health and metrics endpoint cannot be started.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The HTTP API and the console.
+    /// The HTTP API and the console cannot be started.
     #[error(transparent)]
     Web(#[from] crate::web::StartError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
-    /// No descriptors or no memory for what is to outlive the process.
+    /// There are not enough file descriptors or memory for the state that the keeper holds.
     #[error("cannot set up the keeper: {0}; set [tun] linger = 0 to run without the keeper")]
     Keeper(std::io::Error),
-    /// What this node has otherwise than the cluster.
+    /// This node's configuration conflicts with the cluster's. The text names the differences.
     #[error("this node must not join the others: {0}")]
     Disagrees(String),
-    /// The data folder is another cluster's, or was lost.
+    /// The data directory belongs to another cluster, or its contents were lost.
     #[error("{0}")]
     WrongFolder(String),
     /// A promotion could not be completed, or obsolete data could not be moved aside.
     #[error("{0}")]
     Recovery(String),
-    /// The log does not take entries.
+    /// The Raft log does not accept entries.
     #[error("the session table in {0} did not become ready: {1}")]
     NotReady(String, String),
-    /// The report, with its remedy.
+    /// The session table panicked. The text describes the panic and the remedy.
     #[error("{0}")]
     TablePanicked(String),
 }
@@ -115,11 +115,12 @@ pub struct Node {
     pub(super) table_thread: Option<JoinHandle<()>>,
     pub(super) shards: shards::Supervisor,
     pub(super) presence: Option<Arc<Presence>>,
-    /// Where RADIUS servers give orders, until somebody listens.
+    /// The sockets for CoA and Disconnect requests, held here until their tasks start.
     pub(super) coa: Vec<CoaSocket>,
-    /// Where it is asked how it is.
+    /// The control socket and the HTTP endpoints.
     pub(super) front: Arc<Front>,
-    /// The one watcher that runs before the node is ready, until it joins the others.
+    /// The task that updates the protected addresses. It starts before the node is ready, and is held here
+    /// until the other watchers start.
     pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
     /// Attaches the XDP program to NICs that come into use later.
     pub(super) attaching: tokio::task::JoinHandle<()>,
@@ -128,10 +129,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts everything; until all is ready, the operator's socket says what is waited for. `stop` is told if the table's thread ends or
-    /// a packet thread panics.
+    /// Starts all parts of the node. Until the node is ready, the control socket reports what it is waiting
+    /// for. `stop` receives a message if the table's thread ends or a packet thread panics.
     ///
-    /// Long, since it is one sequence: each step needs what the ones before have made.
+    /// The function is long because each step needs the results of the earlier steps.
     pub async fn start(
         config: Config,
         stop: mpsc::Sender<Stop>,
@@ -154,8 +155,8 @@ impl Node {
         let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
         let mut claim = call.claim(&config, device::lingers(&config), is_alone);
-        // The device first: it carries the anycast address that a socket may be bound to. So whoever hears an address
-        // also has it, which an IP_FREEBIND socket would not show.
+        // Open the TUN device first, because a socket may be bound to its anycast address. A successful bind
+        // then proves that the host has the address, which IP_FREEBIND would hide.
         let tun = open_tun(&config, count, claim.tun.take())?;
         front.open_on_tun(&config).await?;
         let untracked = pass_over(&config, tun.is_ok());
@@ -175,7 +176,7 @@ impl Node {
         let dataplane = Arc::new(dataplane);
         watch_packet_threads(&dataplane, stop.clone());
         if let Some(members) = &members {
-            // Not before this process has followed the group.
+            // Do not forward until this process is in sync with the cluster.
             dataplane.set_forward_until(Duration::ZERO);
             dataplane.trunks().set_lease(Duration::ZERO);
             members.open(dataplane.entrance());
@@ -188,7 +189,7 @@ impl Node {
         );
         let ipsec = ipsec::Monitor::start(&dataplane, &config)?;
         if ipsec.view().rules != Arc::default() {
-            // The packet threads did not know the IPsec rules when they received these.
+            // Discard the datagrams that the packet threads received before they had the IPsec rules.
             receivers
                 .iter_mut()
                 .for_each(|inbox| while inbox.try_recv().is_ok() {});
@@ -309,7 +310,8 @@ impl Node {
     }
 }
 
-/// `None`: nothing outlives this process, and so nothing of the one before goes on.
+/// Collects the resources that the keeper will hold after this process exits. If there are none, this also
+/// releases the resources of the previous process.
 fn what_to_leave(
     config: &Config,
     sockets: &SocketGroup,
@@ -328,7 +330,8 @@ fn what_to_leave(
     own
 }
 
-/// Attaches the XDP program to the NICs whose links that resets, and waits until they are back.
+/// Attaches the XDP program to the NICs on which attaching resets the link, and waits until those links are
+/// up again.
 async fn attach_at_start(dataplane: &Dataplane, front: &Front) {
     if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
         front
@@ -355,7 +358,7 @@ async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
         .map_err(StartError::Keeper)
 }
 
-/// Has this process own what its node owned.
+/// Makes this process the owner of the groups that the node owned before the restart.
 async fn take_groups(
     config: &Config,
     table: &TableHandle,
@@ -407,7 +410,8 @@ fn shard_count(config: &Config) -> usize {
     }
 }
 
-/// Opens the session table and makes itself known to the other members, which may know that the data folder is the wrong one.
+/// Opens the session table, connects to the other members, and checks the data directory against their
+/// reports.
 async fn enter_cluster(
     config: &Config,
     boot: u64,
@@ -424,7 +428,7 @@ async fn enter_cluster(
         }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),
     };
-    // The others hear of it before they hear anything else.
+    // The lineage is the first thing that this node sends to the other members.
     let lineage = Lineage::of(&log, joins)?;
     let transport = PeersTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
@@ -435,7 +439,8 @@ async fn enter_cluster(
         front.waits.know(members.clone());
         transport.connect(members.peers().clone());
         let memory = Memory::of(&remembered, replica.last_index() == 0, joins);
-        // A promotion has just found the others gone, and traffic pauses until this node is ready.
+        // Skip the check after a promotion: the other members were just found to be down, and traffic pauses
+        // until this node is ready.
         if !is_promoted {
             data_folder::compare(config, memory, members)
                 .await
@@ -445,7 +450,7 @@ async fn enter_cluster(
     Ok((replica, members))
 }
 
-/// Runs a step that replays the log or derives state from the table.
+/// Runs a step that replays the log or derives state from the table, and turns a panic into a startup error.
 async fn report_panic<T>(front: &Front, step: impl FnOnce() -> T) -> Result<T, StartError> {
     match panics::catch(step) {
         Ok(done) => Ok(done),
@@ -464,7 +469,7 @@ fn open_table(
     let (replica, recovery) = match &config.cluster {
         None => Replica::open(ReplicaConfig::single(node, boot), log)?,
         Some(_) => {
-            // Read only where the data folder is empty.
+            // The member list is used only if the data directory is empty.
             let all = match joins {
                 true => Vec::new(),
                 false => config.members.iter().map(|member| member.id).collect(),
@@ -496,7 +501,8 @@ fn open_table(
     Ok(replica)
 }
 
-/// Has the node stopped when a packet thread panics. Its tunnels would stay mute; the next start, or another node, has them all.
+/// Stops the node when a packet thread panics, because that thread's tunnels would no longer respond. The
+/// next start or another node restores all tunnels.
 fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<Stop>) {
     let mut deaths = dataplane.deaths();
     tokio::spawn(async move {
@@ -509,7 +515,7 @@ fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<Stop>) {
     });
 }
 
-/// Has the node stopped when the table's thread ends by itself.
+/// Stops the node when the table's thread fails or panics.
 fn watch_table(
     thread: JoinHandle<Result<(), ReplicaError>>,
     stop: mpsc::Sender<Stop>,

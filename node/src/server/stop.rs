@@ -18,18 +18,19 @@ use crate::recovery::obsolete;
 
 const LOG_TARGET: &str = "holdfast::server::stop";
 
-/// How often the end of the tunnels is looked for.
+/// How often to check whether all tunnels have closed.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How often tunnels are told to close that have not: one that is being born, or was accepted just now, has not heard it.
+/// How often the close command is repeated. A tunnel that is being restored or was just accepted misses the
+/// first command.
 const REPEAT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Stops everything. The process may end then.
+    /// Stops all parts of the node, and returns the exit code of the process.
     pub async fn stop(mut self, why: Stop) -> ExitCode {
         self.attaching.abort();
         let keeps = matches!(why, Stop::Keep);
-        // In a cluster that goes on no LAC shall hear that this node does not.
+        // If the cluster takes over the sessions, LACs must not notice that this node is stopping.
         if !keeps || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
@@ -40,7 +41,7 @@ impl Node {
         let has_sessions = !matches!(why, Stop::Disconnect) && self.shared.directory.sessions() > 0;
         let is_obsolete = || obsolete::is_marked(&self.shared.config.load().node.data_dir);
         let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
-        // The routers first: what they still send meanwhile is served.
+        // Withdraw the routes first, while the node still serves the packets that routers send meanwhile.
         match self.presence.clone() {
             Some(presence) if lingers => presence.leave_standing(),
             Some(presence) => drop(tokio::task::spawn_blocking(move || presence.withdraw()).await),
@@ -84,7 +85,7 @@ impl Node {
         self.process.checkpoint.write().await;
         self.shards.stop().await;
         if self.shared.members.is_some() {
-            // So that no election is needed.
+            // Transfer the leadership, so that no election is needed.
             if let Some(leader) = membership::hand_over(&self.shared).await {
                 tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
             }
@@ -108,7 +109,8 @@ impl Node {
         code
     }
 
-    /// StopCCN on every tunnel of this node, which clears its sessions, then waits until the LACs have acknowledged or were given up.
+    /// Sends StopCCN on every tunnel of this node, which clears its sessions. Then waits until the LACs have
+    /// acknowledged or timed out.
     async fn disconnect_all(&self) {
         let sessions = self.own_sessions();
         tracing::info!(target: LOG_TARGET, sessions, "disconnecting all sessions of this node");
@@ -127,7 +129,7 @@ impl Node {
         tracing::warn!(target: LOG_TARGET, "some LACs did not acknowledge the StopCCN for their tunnels");
     }
 
-    /// StopCCN for those that have none yet.
+    /// Sends StopCCN on each of this node's tunnels that is not closing yet.
     fn close_tunnels(&self) {
         let published = self.shared.table.published();
         let live = self.shared.directory.live_tunnels();
@@ -138,13 +140,13 @@ impl Node {
         }
     }
 
-    /// Whether no session of ours is left and every StopCCN of ours is acknowledged.
+    /// Whether this node has no sessions left, and the LACs have acknowledged every StopCCN.
     fn everyone_has_heard(&self) -> bool {
         let published = self.shared.table.published();
         self.own_sessions() == 0 && self.shared.directory.all_quiet(|tunnel| published.owns(tunnel))
     }
 
-    /// In a cluster the others keep theirs.
+    /// Counts the sessions that this node owns. The sessions of other members are not disconnected.
     fn own_sessions(&self) -> usize {
         let published = self.shared.table.published();
         let sessions = self.shared.directory.all_sessions();

@@ -25,13 +25,13 @@ use crate::table::TableHandle;
 
 const LOG_TARGET: &str = "holdfast::server::waiting";
 
-/// A node that hears the others is ready by then.
+/// A member that can reach the other members is ready within this time.
 const START_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A node whose table has panicked during start-up reports that for this long before it exits.
 const FAILURE_SHOWN: Duration = Duration::from_secs(5);
 
-/// What a node that starts waits for, as far as it is known.
+/// Tracks what a starting node is waiting for.
 #[derive(Debug)]
 pub struct Waits {
     node: NodeId,
@@ -52,7 +52,8 @@ impl Waits {
         }
     }
 
-    /// It waits for this; `None`: for what the members tell.
+    /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
+    /// members.
     pub fn say(&self, text: Option<String>) {
         let is_news = self.said.load().as_deref() != text.as_ref();
         if let Some(text) = text.as_ref().filter(|_| is_news) {
@@ -67,7 +68,8 @@ impl Waits {
         let _ = self.members.set(members);
     }
 
-    /// Ends the start after a panic of the table. The delay lets operators and monitoring see the report in a restart loop.
+    /// Aborts the startup after a panic of the session table. A delay lets operators and monitoring see the
+    /// report in a restart loop.
     pub async fn fail(&self, failure: TableFailure) -> StartError {
         let text = format!(
             "the session table has failed: {}. The node cannot start. {}",
@@ -88,7 +90,7 @@ impl Waits {
         StartError::TablePanicked(text)
     }
 
-    /// See [`Self::fail`].
+    /// Returns the failure that was passed to [`Self::fail`], if any.
     pub fn failure(&self) -> Option<&TableFailure> {
         self.failure.get()
     }
@@ -99,7 +101,7 @@ impl Waits {
         members.is_some_and(|members| members.waits_for_frozen(self.node))
     }
 
-    /// The session table is loaded, so the node can be promoted while it waits for a quorum.
+    /// Allows a promotion while the node waits for a quorum. Call it once the session table is loaded.
     pub fn allow_promotion(&self, config: Config, table: TableHandle) {
         let _ = self.loaded.set((config, table));
     }
@@ -113,10 +115,10 @@ impl Waits {
     }
 }
 
-/// See the module.
+/// The control socket's backend during startup. It refuses every command except a promotion.
 struct Waiting(Arc<Waits>);
 
-/// Answers for as long as it is awaited.
+/// Serves the control socket until the future is dropped.
 pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics>) -> Infallible {
     let backend = Arc::new(Waiting(waits));
     let ended = api::serve(listener, backend, metrics).await;
@@ -128,7 +130,8 @@ pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics
     pending().await
 }
 
-/// Has the service manager go on while a member of a cluster waits for others: the command that starts it may have to start those next.
+/// Reports a waiting cluster member to systemd as started, because the script that started it may have to
+/// start the other members next.
 pub async fn hold_up_nobody(is_member: bool) -> Infallible {
     if !is_member {
         return pending().await;
@@ -142,7 +145,7 @@ pub async fn hold_up_nobody(is_member: bool) -> Infallible {
     }
 }
 
-/// What keeps a node that starts from being ready, and what to do about it.
+/// Describes why a starting node is not ready, and the remedy.
 pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
     match members {
         Some(members) if members.is_removed(node) && members.group().contains(node) => format!(

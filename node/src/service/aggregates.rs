@@ -1,4 +1,4 @@
-//! The use of aggregate rates in words, for the command line and the console.
+//! Formats the utilization of aggregate rate limits for the command line and the console.
 
 use super::human;
 use crate::api::AggregateStatus;
@@ -10,13 +10,13 @@ pub struct Row {
     pub direction: &'static str,
     pub limit: String,
     pub used: String,
-    /// Of the limit, if there is one.
+    /// The used percentage of the limit, if there is a limit.
     pub percent: Option<f64>,
-    /// Empty if there is nothing to say.
+    /// A note that the aggregate is full or the node has no quorum. Otherwise empty.
     pub state: String,
 }
 
-/// Downstream and upstream.
+/// Returns the downstream row and the upstream row.
 pub fn rows(aggregate: &AggregateStatus) -> [Row; 2] {
     [("down", aggregate.down), ("up", aggregate.up)].map(|(direction, side)| {
         let limit = Some(side.limit_bits_per_second).filter(|limit| *limit > 0);

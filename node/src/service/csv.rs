@@ -1,6 +1,7 @@
-//! Lists as CSV (RFC 4180), for spreadsheets. The columns are the keys of the JSON output.
+//! Exports lists as CSV (RFC 4180), for spreadsheets. The columns are the keys of the JSON output.
 //!
-//! Subscribers and carriers choose some of the text, so no cell may become a formula, and no record spans two lines.
+//! Subscribers and carriers choose some of the text, so no cell may become a formula, and no record spans two
+//! lines.
 
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserializer, Serialize};
@@ -8,9 +9,11 @@ use serde_json::Value;
 
 use crate::names;
 
-/// What makes a spreadsheet evaluate a cell. Some also accept the full-width forms.
+/// The leading characters that make a spreadsheet evaluate a cell. Some spreadsheets also accept the
+/// full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-/// Between the items of a list. Filter rules contain commas and spaces.
+/// Separates list items within a cell. Commas and spaces would be ambiguous, because filter rules contain
+/// them.
 const LIST_SEPARATOR: &str = " | ";
 
 /// The columns for rows of one type.
@@ -20,20 +23,21 @@ pub struct Csv {
 }
 
 impl Csv {
-    /// One column for each field of the struct `T`, in the order of declaration, also for those that JSON omits when they are empty.
+    /// Creates one column for each field of the struct `T`, in declaration order. This includes fields that
+    /// JSON omits when they are empty.
     pub fn of<T: DeserializeOwned>() -> Self {
         let mut csv = Self { keys: &[] };
-        // Always an error: only the names are wanted.
+        // This always fails. The call only collects the field names.
         let _ = T::deserialize(&mut csv);
         csv
     }
 
-    /// The first line.
+    /// Returns the header line.
     pub fn header(self) -> String {
         self.keys.join(",") + "\r\n"
     }
 
-    /// The line of one row.
+    /// Formats one row as a CSV line.
     pub fn record(self, row: &impl Serialize) -> serde_json::Result<String> {
         let row = serde_json::to_value(row)?;
         let cells: Vec<String> = self.keys.iter().map(|key| cell(&plain(&row[key]))).collect();
@@ -52,7 +56,8 @@ fn plain(value: &Value) -> String {
 
 fn cell(text: &str) -> String {
     let text = names::printable(text);
-    // Where the list separator is a semicolon, a spreadsheet splits there whatever the quoting. The escape keeps the name usable.
+    // In locales that separate fields by semicolons, a spreadsheet splits there despite the quotes. An
+    // escaped name still works in commands.
     let mut parts = text.split(';');
     let mut cell = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -68,7 +73,9 @@ fn cell(text: &str) -> String {
     }
 }
 
-/// Spreadsheets may strip spaces and quotes first. Skipping apostrophes too means that the one added can always be told from the text's own.
+/// Whether a spreadsheet could evaluate `text`. Leading spaces and quotes are skipped, because spreadsheets
+/// may strip them. Apostrophes are skipped too, so that an added apostrophe can always be distinguished from
+/// one in the text.
 fn is_formula(text: &str) -> bool {
     let is_skipped = |c: char| c.is_whitespace() || matches!(c, '\'' | '"');
     text.trim_start_matches(is_skipped).starts_with(FORMULA_STARTS)

@@ -1,4 +1,4 @@
-//! All details of one session, in words.
+//! Formats the details of one session as labelled lines of text.
 
 use super::human::{self, bit_rate};
 use super::story::{drops, findings, quality};
@@ -6,7 +6,7 @@ use crate::api::{Diagnosis, LineLimit, ReportedKind, SessionAggregate, SessionIn
 
 type Lines = Vec<(&'static str, String)>;
 
-/// A label and a value for each line; those without a value are not printed.
+/// Returns a label and a value for each line. Lines with an empty value are not printed.
 pub fn lines(info: &SessionInfo) -> Lines {
     let diagnosis = info.diagnosis.clone().unwrap_or_default();
     [
@@ -134,7 +134,8 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
     lines
 }
 
-/// Such as `95 % of 80 Mbit/s down (ptm, 34 bytes of overhead)`.
+/// Formats the limits derived from the line speed, such as
+/// `95 % of 80 Mbit/s down (ptm, 34 bytes of overhead)`.
 fn line_limits(info: &SessionInfo) -> String {
     let text = |(limit, direction): (&Option<LineLimit>, &str)| {
         let limit = limit.as_ref()?;
@@ -153,7 +154,7 @@ fn line_limits(info: &SessionInfo) -> String {
     both.into_iter().filter_map(text).collect::<Vec<_>>().join(", ")
 }
 
-/// Such as `carrier-a (full: 12 Mbit/s down), shop, weight 2`.
+/// Formats the session's aggregates, such as `carrier-a (full: 12 Mbit/s down), shop, weight 2`.
 fn aggregates(info: &SessionInfo) -> String {
     let text = |aggregate: &SessionAggregate| {
         let shares = [

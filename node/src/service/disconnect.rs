@@ -20,16 +20,17 @@ use super::{Node, human};
 use crate::api::{ApiError, ErrorCode, SessionInfo, Target, TunnelInfo};
 use crate::names;
 
-/// One session takes the node about 10 ms.
+/// The highest disconnect rate. The node needs about 10 ms for one session.
 const MOST_A_SECOND: u32 = 50;
-/// How often the progress is reported, and reconnected subscribers are looked for.
+/// How often to report progress and check for reconnected subscribers.
 const PROGRESS: Duration = Duration::from_secs(5);
-/// A delay up to this is caught up. After a longer one, whoever takes the sessions over would get many at once.
+/// The longest delay behind schedule that is made up. Making up more would send a burst of calls to the LNS
+/// that takes the sessions over.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Names that a message lists.
+/// The maximum number of LAC names in an error message.
 const NAMES_MAX: usize = 5;
 
-/// So many sessions in so much time.
+/// A disconnect rate in sessions per unit of time, such as `20/s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     sessions: u32,
@@ -71,13 +72,13 @@ impl fmt::Display for Rate {
 }
 
 impl Rate {
-    /// How long after the first session another one's turn is.
+    /// Returns when the session at index `number` is due, relative to the first session.
     pub fn turn(self, number: usize) -> Duration {
         self.time.mul_f64(number as f64 / f64::from(self.sessions))
     }
 }
 
-/// A session by its IDs and its accounting ID, which no later session has.
+/// Identifies a session by its L2TP IDs and its accounting ID, which is never reused.
 type ListedSession = (Target, String);
 
 /// How far the disconnection of a LAC has come.
@@ -93,11 +94,11 @@ pub struct Progress {
     pub returned: u64,
 }
 
-/// The sessions and tunnels of a LAC at one time.
+/// A snapshot of the sessions and tunnels of a LAC.
 #[derive(Debug)]
 pub struct Selection {
     name: String,
-    /// What the name was taken for, in words.
+    /// Describes how the name was interpreted: as a host name, an address or a LAC profile.
     pub what: String,
     pub tunnels: BTreeSet<TunnelId>,
     pub sessions: BTreeSet<ListedSession>,
@@ -115,7 +116,8 @@ pub async fn user(node: &mut impl Node, user: &str) -> Result<u64, ApiError> {
 }
 
 impl Selection {
-    /// `name` is a LAC's host name or address, or the name of a `[[lac]]`.
+    /// Lists the tunnels and sessions of a LAC. `name` is its host name or address, or the name of a
+    /// `[[lac]]`.
     pub async fn of_lac(node: &mut impl Node, name: &str) -> Result<Self, ApiError> {
         let (tunnels, what) = choose(name, established(node).await?)?;
         Ok(Self {
@@ -126,7 +128,8 @@ impl Selection {
         })
     }
 
-    /// Ends the sessions in turn, until `stop` completes. Then it closes the tunnels that have no new sessions.
+    /// Disconnects the sessions at `rate`, then closes the tunnels that have no new sessions. Returns early
+    /// if `stop` completes.
     pub async fn disconnect(
         &self,
         node: &mut impl Node,
@@ -156,7 +159,7 @@ impl Selection {
                     progress.returned = self.newcomers(node).await?.len() as u64;
                 }
                 report(progress);
-                // No session had its turn meanwhile.
+                // Shift the schedule, because no session was disconnected during the check.
                 begun += paused.elapsed();
                 reported = Instant::now();
             }
@@ -170,7 +173,7 @@ impl Selection {
         Ok(progress)
     }
 
-    /// The sessions that have connected through this LAC since.
+    /// Returns the sessions that have connected through this LAC since the snapshot.
     async fn newcomers(&self, node: &mut impl Node) -> Result<BTreeSet<ListedSession>, ApiError> {
         match choose(&self.name, established(node).await?) {
             Ok((tunnels, _)) => Ok(&sessions(node, &tunnels).await? - &self.sessions),
@@ -192,7 +195,7 @@ const fn tunnel_of(target: Target) -> TunnelId {
     tunnel
 }
 
-/// Whether the LAC has more sessions than are left of those known.
+/// Whether the LAC has more sessions than the `left` that remain to be disconnected.
 fn has_more(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
     let counts: BTreeMap<u16, u32> = tunnels
         .iter()
@@ -205,7 +208,7 @@ fn has_more(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
     sessions.map(|sessions| u64::from(*sessions)).sum::<u64>() > left as u64
 }
 
-/// Returns `false` if it had ended already.
+/// Disconnects a session or tunnel. Returns `false` if it had already ended.
 async fn end(node: &mut impl Node, id: Target) -> Result<bool, ApiError> {
     match node.end(id).await {
         Err(error) if error.code == ErrorCode::NotFound => Ok(false),
@@ -233,7 +236,8 @@ async fn sessions(
     Ok(listed)
 }
 
-/// The tunnels that `name` means, and what it was taken for. A LAC's own name and address mean fewer lines than a profile, so they go first.
+/// Returns the tunnels that match `name`, and describes how it was interpreted. Host names and addresses take
+/// precedence over LAC profiles, because they select fewer subscribers.
 fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, String), ApiError> {
     let ids = |fits: &dyn Fn(&TunnelInfo) -> bool| -> BTreeSet<TunnelId> {
         let fitting = tunnels.iter().filter(|tunnel| fits(tunnel));

@@ -4,7 +4,7 @@ use super::human;
 use super::story::Clock;
 use crate::api::PendingFinalization;
 
-/// One sentence each for the state, the deadline and the waiting features.
+/// Returns one sentence each for the state, the deadline and the features that need finalization.
 pub fn lines(pending: &PendingFinalization, clock: Clock) -> Vec<String> {
     let state = format!(
         "not finalized, so a rollback is possible; \"holdfast cluster finalize\" raises the table version from {} to {}",

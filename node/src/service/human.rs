@@ -1,6 +1,7 @@
 //! Formats durations, sizes, rates and counts for people to read.
 
-/// `45s`, `3m 20s`, `2h 05m`, `3d 04h`: two units, so that a column stays narrow.
+/// Formats a duration with at most two units, so that a column stays narrow: `45s`, `3m 20s`, `2h 05m`,
+/// `3d 04h`.
 pub fn duration(seconds: u64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     match () {
@@ -11,7 +12,7 @@ pub fn duration(seconds: u64) -> String {
     }
 }
 
-/// `512 B`, `1.4 KiB`, `20.0 MiB`.
+/// Formats a size: `512 B`, `1.4 KiB`, `20.0 MiB`.
 pub fn octets(octets: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if octets < 1024 {
@@ -27,7 +28,8 @@ pub fn octets(octets: u64) -> String {
     format!("{value:.1} {}", UNITS[unit])
 }
 
-/// bit/s as the configuration has them: `512k`, `100M`, `2500k`, `1G`; `-` for no limit.
+/// Formats a rate limit exactly, in the syntax of the configuration: `512k`, `100M`, `2500k`, `1G`, or `-`
+/// for no limit.
 pub fn rate(bits_per_second: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
     let exact = |(factor, _): &&(u64, &str)| bits_per_second.is_multiple_of(*factor);
@@ -38,7 +40,7 @@ pub fn rate(bits_per_second: u64) -> String {
     }
 }
 
-/// bit/s as measured: `950k`, `12.3M`, `1.0G`.
+/// Formats a measured bit rate, rounded: `950k`, `12.3M`, `1.0G`.
 pub fn speed(bits_per_second: u64) -> String {
     let value = bits_per_second as f64;
     match bits_per_second {
@@ -49,14 +51,14 @@ pub fn speed(bits_per_second: u64) -> String {
     }
 }
 
-/// The same with the unit: `950 kbit/s`, `12.3 Mbit/s`.
+/// Formats a measured bit rate with its unit: `950 kbit/s`, `12.3 Mbit/s`.
 pub fn throughput(bits_per_second: u64) -> String {
     let text = speed(bits_per_second);
     let (number, prefix) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     format!("{number} {prefix}bit/s")
 }
 
-/// Such as `950 kbit/s` or `12.3 Mbit/s`.
+/// Formats a bit rate with up to three decimals: `950 kbit/s`, `12.3 Mbit/s`.
 pub fn bit_rate(bits_per_second: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
     let unit = UNITS.into_iter().find(|(factor, _)| bits_per_second >= *factor);
@@ -68,7 +70,7 @@ pub fn bit_rate(bits_per_second: u64) -> String {
     )
 }
 
-/// Seconds from a period such as `90m`, `6h` or `30d`.
+/// Parses a period such as `90m`, `6h` or `30d` into seconds.
 pub fn parse_period(text: &str) -> Result<u64, String> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
     let seconds = days
@@ -79,7 +81,7 @@ pub fn parse_period(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
 }
 
-/// `0 %`, `0.03 %`, `4.2 %`, `37 %`. Only zero is shown as zero.
+/// Formats a percentage: `0 %`, `0.03 %`, `4.2 %`, `37 %`. A nonzero value is never rounded to zero.
 pub fn percent(value: f64) -> String {
     let text = match value {
         0.0 => "0".to_owned(),
@@ -90,7 +92,7 @@ pub fn percent(value: f64) -> String {
     format!("{} %", text.strip_suffix(".0").unwrap_or(&text))
 }
 
-/// `0.25 ms`, `4.2 ms`, `37 ms`.
+/// Formats a latency: `0.25 ms`, `4.2 ms`, `37 ms`.
 pub fn latency(microseconds: u64) -> String {
     let milliseconds = microseconds as f64 / 1e3;
     match microseconds {
@@ -100,12 +102,12 @@ pub fn latency(microseconds: u64) -> String {
     }
 }
 
-/// Where there is nothing to show.
+/// Returns the placeholder for a missing value.
 pub fn dash() -> String {
     "-".to_owned()
 }
 
-/// The text, if there is any.
+/// Returns `text`, or a dash if it is empty.
 pub fn or_dash(text: &str) -> String {
     match text {
         "" => dash(),
@@ -113,7 +115,7 @@ pub fn or_dash(text: &str) -> String {
     }
 }
 
-/// `950`, `12,345`.
+/// Formats a number with thousands separators: `950`, `12,345`.
 pub fn number(number: u64) -> String {
     match number {
         ..1_000 => number.to_string(),
@@ -121,7 +123,7 @@ pub fn number(number: u64) -> String {
     }
 }
 
-/// `1 session`, `3 sessions`.
+/// Formats a count with its noun: `1 session`, `3 sessions`.
 pub fn count(number: u64, noun: &str) -> String {
     if number == 1 {
         format!("1 {noun}")

@@ -1,5 +1,5 @@
-//! What the command line, the HTTP API and the console have in common, above the node's [`Backend`]: the verdict of
-//! `why`, sorting, paced disconnects, and the wording of figures.
+//! Logic that the command line, the HTTP API and the console share on top of the node's [`Backend`]: the
+//! summary of `why`, sorting, paced disconnects, and number formatting.
 
 pub mod aggregates;
 pub mod csv;
@@ -23,7 +23,7 @@ use crate::api::{
 pub trait Node {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError>;
 
-    /// Calls `take` with each session of one user, or of all.
+    /// Calls `take` with each session of `user`, or with every session if `user` is `None`.
     async fn each_session(
         &mut self,
         user: Option<&str>,

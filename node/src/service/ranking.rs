@@ -27,7 +27,7 @@ impl Order {
     }
 }
 
-/// The best sessions so far. It holds no more than twice as many as are wanted.
+/// Collects the top `wanted` sessions. It stores at most twice that number.
 #[derive(Debug)]
 pub struct Ranking {
     order: Order,
@@ -48,7 +48,7 @@ impl Ranking {
         }
     }
 
-    /// The highest first.
+    /// Returns the top sessions in descending order.
     pub fn finish(mut self) -> Vec<SessionInfo> {
         self.cut();
         self.best

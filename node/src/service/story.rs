@@ -16,16 +16,17 @@ pub mod quality;
 /// This many disconnects within a day are a fault.
 const DISCONNECTS_MIN: usize = 3;
 const DAY_S: u64 = 24 * 3600;
-/// This many lines lost together are an outage, not the fault of one line.
+/// If this many lines go down together, the cause is an outage and not a single line.
 const OUTAGE_LINES: u64 = 5;
-/// For this long an outage explains why a subscriber is offline; afterwards the others are back.
+/// An outage explains why a subscriber is offline for this long. After that, the other subscribers have
+/// reconnected.
 const OUTAGE_S: u64 = 1800;
-/// A router that has not redialled by then is unlikely to.
+/// A CPE that has not redialled within this time probably will not.
 const REDIAL_S: u64 = 180;
 /// A call that has been negotiating for this long is stuck.
 const STUCK_S: u64 = 5;
 
-/// The times of day where the reader is.
+/// Formats timestamps in the user's time zone.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     pub now_unix_s: u64,
@@ -33,13 +34,13 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// In the time zone of this process.
+    /// Uses the time zone of this process.
     pub fn local(now_unix_s: u64) -> Self {
         let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
         Self { now_unix_s, offset }
     }
 
-    /// `14:02`, with the day before it if that is another one.
+    /// Formats a time as `14:02`, preceded by the date unless it is today.
     pub fn at(self, unix_s: u64) -> String {
         let [then, now] = [unix_s, self.now_unix_s].map(|unix_s| {
             let time = OffsetDateTime::from_unix_timestamp(unix_s.try_into().unwrap_or_default());
@@ -52,7 +53,7 @@ impl Clock {
         }
     }
 
-    /// `14:02 (12m 05s ago)`
+    /// Formats a time with its age: `14:02 (12m 05s ago)`.
     fn since(self, unix_s: u64) -> String {
         let ago = human::duration(self.now_unix_s.saturating_sub(unix_s));
         format!("{} ({ago} ago)", self.at(unix_s))
@@ -84,7 +85,7 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// Explains what a node has answered about the search text `who`.
+    /// Summarizes a node's report for the search text `who`.
     pub fn new(who: &str, report: WhyReport, clock: Clock) -> Self {
         let story = tell(who, &report, clock);
         Self { story, report }
@@ -92,7 +93,8 @@ impl Explanation {
 }
 
 impl Story {
-    /// The first finding that is a fault says where to look; without one, `otherwise` does.
+    /// Builds a summary. The first finding that is a fault gives the fault's location; if there is none,
+    /// `otherwise` is used.
     fn new(headline: String, findings: Vec<Finding>, otherwise: &str) -> Self {
         let first = findings.iter().find(|finding| !finding.fault.is_empty());
         let (fault, remedy) = first.map_or((otherwise, ""), |first| (&first.fault, &first.remedy));
@@ -114,9 +116,10 @@ impl Story {
     }
 }
 
-/// Tells what a node has answered about the search text `who`.
+/// Summarizes a node's report for the search text `who`.
 fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
-    // Its calls can look like several subscribers. A subscriber with the same name who is online goes first.
+    // Check for a pseudowire first, because its calls can look like several subscribers. An online subscriber
+    // with the same name takes precedence.
     let is_pseudowire = |session: &SessionInfo| session.user.starts_with(crate::lns::ethernet::PREFIX);
     if let Some(wire) = report
         .pseudowire
@@ -274,7 +277,7 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     story
 }
 
-/// The findings for one of a subscriber's sessions.
+/// Returns the findings for one of a subscriber's sessions.
 fn of_session(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Vec<Finding> {
     let mut findings = match is_online(session) {
         true => findings::of(session),
@@ -309,7 +312,7 @@ fn hindrances(report: &WhyReport) -> impl Iterator<Item = Finding> {
     report.hindrances.iter().map(finding)
 }
 
-/// A line that disconnects again and again.
+/// Reports a line that has disconnected repeatedly within the last day.
 fn disconnects(report: &WhyReport) -> Option<Finding> {
     let is_recent =
         |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
@@ -367,7 +370,7 @@ fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story 
             clock.at(last.over_unix_s),
             last.cause
         );
-        // How an earlier session ended says nothing about this attempt.
+        // The disconnect cause of an established session does not explain this attempt.
         match last.online_seconds {
             Some(_) => Finding::caveat(text),
             None => Finding::fault(text, &last.side_text, &last.remedy),
@@ -426,7 +429,7 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
     Story::new(headline, findings, "the remote site, or its [[site]] section")
 }
 
-/// Whether the call ended together with many others of its LAC.
+/// Reports an outage if the call ended together with many other calls of its LAC.
 fn outage(newest: &PastCall, report: &WhyReport, clock: Clock) -> Option<Finding> {
     let is_of_lac = matches!(newest.side.as_str(), "carrier" | "line" | "provider");
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
@@ -476,7 +479,8 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     } else {
         format!("{who} has been offline since {when}: {cause}.")
     };
-    // The end was intended, but the subscriber is not back yet.
+    // The side "nowhere" means that the disconnect was intended, although the subscriber has not reconnected
+    // yet.
     let fault = if newest.side == "nowhere" {
         ""
     } else {
@@ -490,7 +494,8 @@ fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     )
 }
 
-/// Newer calls from the subscriber's line, which a search by user name does not find.
+/// Reports newer calls from the subscriber's line that have no user name, so that a search by name misses
+/// them.
 fn unnamed_calls(report: &WhyReport, clock: Clock) -> Vec<Finding> {
     let current = report.unnamed_session.iter().map(|session| {
         Finding::caveat(format!(
@@ -573,7 +578,7 @@ fn name(site: &str, user: &str, line: [&String; 3]) -> String {
     }
 }
 
-/// A name with spaces could be read as part of the sentence.
+/// Quotes a name that contains spaces, so that it is not read as part of the sentence.
 fn quoted(name: &str) -> String {
     match name.contains(char::is_whitespace) {
         true => format!("\"{name}\""),

@@ -10,10 +10,10 @@ use crate::peers::credentials;
 
 const LOG_TARGET: &str = "holdfast::watchers::certificate";
 
-/// Between two looks.
+/// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(86_400);
 
-/// To be spawned; ends with its task.
+/// Checks the certificate's expiry once a day. Spawn it as a task.
 pub async fn keep(config: Arc<ArcSwap<Config>>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     loop {

@@ -16,16 +16,16 @@ use crate::metrics::{Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::watchers::disk_space";
 
-/// Less free space is worth a warning: room for 16 segments of the log.
+/// Less free space than this causes a warning. It is enough for 16 segments of the Raft log.
 pub const FREE_SPACE_MIN_MIB: u64 = 256;
 
-/// How often it is looked at.
+/// How often the free space is checked.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the last look found.
+/// The free space at the last check.
 #[derive(Debug)]
 pub struct DiskSpace {
-    /// `u64::MAX` while nothing is known.
+    /// `u64::MAX` before the first successful check.
     free_mib: AtomicU64,
 }
 
@@ -37,7 +37,7 @@ impl Default for DiskSpace {
     }
 }
 
-/// To be spawned; ends with its task.
+/// Checks the free space periodically. Spawn it as a task.
 pub async fn keep(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>) {
     metrics.set_limit(Limit::FreeSpace, FREE_SPACE_MIN_MIB);
     let mut ticks = interval(INTERVAL);
@@ -45,7 +45,7 @@ pub async fn keep(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>)
     loop {
         ticks.tick().await;
         let asked = folder.clone();
-        // A network's file system may keep who asks waiting.
+        // The call can block on a network file system.
         if let Ok(Some(free_mib)) = tokio::task::spawn_blocking(move || free_mib(&asked)).await {
             space.handle_look(free_mib, &metrics);
         }
@@ -56,7 +56,7 @@ fn free_mib(folder: &Path) -> Option<u64> {
     Some(free_bytes(folder).ok()? >> 20)
 }
 
-/// What a process without privileges may still use of a directory's volume.
+/// Returns the bytes that are available to an unprivileged process on a directory's volume.
 pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
     let found = statvfs(folder)?;
     Ok(found.blocks_available().saturating_mul(found.fragment_size()))
@@ -85,7 +85,7 @@ impl DiskSpace {
         self.free_mib.load(Relaxed) < FREE_SPACE_MIN_MIB
     }
 
-    /// That the space runs out, and what to do.
+    /// Returns a warning with the remedy while free space is low.
     pub fn warning(&self) -> Option<String> {
         self.is_low().then(|| {
             format!(
@@ -113,7 +113,7 @@ mod tests {
             space.handle_look(free_mib, &metrics);
             let warning = space.warning().expect("a warning");
             assert!(warning.contains(&format!("has {free_mib} MiB left")), "{warning}");
-            // Once for each time that it ran out.
+            // The counter increases only when the free space falls below the threshold.
             assert_eq!(hits(), 1);
         }
         space.handle_look(FREE_SPACE_MIN_MIB, &metrics);

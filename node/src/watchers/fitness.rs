@@ -1,4 +1,5 @@
-//! Gives the assessor its inputs, sends this node's notes and configuration digests, and reports what members lack.
+//! Checks whether this node is fit to own tunnels, for example whether it reaches RADIUS and has all filters
+//! in use. Sends the result and the digests of the configuration to the other members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// Unchanged digests are repeated for members that have connected since.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Assesses this member until its task is aborted.
+/// Assesses this member's fitness periodically, until the task is aborted.
 pub async fn keep(shared: Arc<Shared>) {
     let Some(members) = &shared.members else { return };
     let (mut before, mut config) = (Note::default(), shared.config.load_full());
@@ -60,7 +61,7 @@ pub async fn share_settings(common: Common) {
     }
 }
 
-/// What a member or a standalone node lacks.
+/// Returns what a member or a standalone node is missing, such as a filter or a reachable RADIUS server.
 pub fn lacks(common: &Common, node: NodeId) -> BTreeSet<Lack> {
     match &common.members {
         Some(members) => members.lacks(node),
@@ -73,7 +74,7 @@ pub fn lacks(common: &Common, node: NodeId) -> BTreeSet<Lack> {
     }
 }
 
-/// The same as conditions, which name the node and say what became of its tunnels.
+/// Returns the result of `lacks` as status warnings, which name the node and the effect on its tunnels.
 pub fn conditions(common: &Common, node: NodeId) -> Vec<Condition> {
     let effect = match &common.members {
         Some(members) if members.is_unfit(node) => ". Until then, other members serve its tunnels",

@@ -1,5 +1,5 @@
-//! Exchanges notes with the other members while any member is frozen, and says when this node's own freeze has to end.
-//! [`crate::members::frozen`] has the rules.
+//! Exchanges status messages while any member is frozen (its session table has failed, and it only forwards),
+//! and decides when a frozen node must exit. [`crate::members::frozen`] has the rules.
 
 use holdfast_cluster::liveness::Health;
 
@@ -11,7 +11,7 @@ use crate::members::frozen::{Exit, NOTE_INTERVAL, Note, Rank};
 
 const LOG_TARGET: &str = "holdfast::watchers::frozen";
 
-/// What a frozen node says about itself.
+/// Returns the status text of a frozen node.
 pub fn text(failure: &TableFailure) -> String {
     format!(
         "the session table has failed: {}. This node is frozen: it forwards established sessions as the route of \
@@ -22,7 +22,8 @@ pub fn text(failure: &TableFailure) -> String {
     )
 }
 
-/// Returns when this frozen node must exit, with the reason. `None` on a standalone node.
+/// Waits until this node is frozen and must exit, and returns the reason. Returns `None` at once on a
+/// standalone node.
 pub async fn keep(sources: Sources) -> Option<String> {
     let members = sources.common.members.as_ref()?;
     let published = sources.common.table.published();

@@ -1,8 +1,8 @@
-//! The health monitor: derives the node's [`Health`] from the pulses of its threads, and tells the announcer whether
-//! the node is ready.
+//! The health monitor: derives the node's [`Health`] from the heartbeats of its threads, and passes the
+//! node's readiness to the route announcer.
 //!
-//! The monitor has its own thread, which touches neither the disk nor the session table, so that it still runs when
-//! those hang.
+//! The monitor has its own thread, which touches neither the disk nor the session table, so that it still
+//! runs when those hang.
 
 use std::io;
 use std::sync::Arc;
@@ -21,14 +21,15 @@ use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::watchers::health";
 
-/// Between two checks. After the TUN link was restored, the announcer waits for the next one.
+/// The time between two checks. After the TUN link is restored, the route announcer waits for the next check.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// A thread counts as hung only if it stays late for this many checks. After the whole process was stopped, all threads are late for a moment.
+/// A thread is considered hung only if its heartbeat is overdue in this many consecutive checks. After the
+/// whole process was suspended, all heartbeats are briefly overdue.
 const HUNG_CHECKS: u32 = 4;
 /// The watch process may start, or restart, this much later than the daemon.
 const WATCH_GRACE: Duration = Duration::from_secs(10);
 
-/// The warning for a node with `[anycast]` that has no watch process.
+/// Returns a warning if a node with `[anycast]` has no watch process.
 pub fn unwatched(pulses: &Pulses) -> Option<String> {
     let text = "no watch process is running, so if the daemon and its parent process freeze together, the \
                 routers keep sending traffic to this node and its sessions are lost; run \"systemctl start \
@@ -36,7 +37,7 @@ pub fn unwatched(pulses: &Pulses) -> Option<String> {
     (pulses.unwatched_for(clock::since_boot()) >= WATCH_GRACE).then(|| text.to_owned())
 }
 
-/// The running monitor. Once it has been dropped, it changes the announcements no more.
+/// Handle of the monitor thread. After it is dropped, the monitor no longer changes the route announcements.
 #[derive(Debug)]
 pub struct HealthMonitor {
     stop: mpsc::Sender<()>,
@@ -80,7 +81,7 @@ impl Drop for HealthMonitor {
 struct Checks {
     monitor: Monitor,
     ride_through: Decider,
-    /// Checks in a row that found a late thread.
+    /// The number of consecutive checks that found a thread's heartbeat overdue.
     late: u32,
     is_unwatched: bool,
 }

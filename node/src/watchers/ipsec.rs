@@ -1,5 +1,5 @@
-//! Keeps the channel of each tunnel with IPsec current: the interface of its route in routed mode, and its SA in
-//! transport mode.
+//! Tracks the IPsec channel of each protected tunnel: the outgoing interface in routed mode, or the security
+//! association (SA) in transport mode.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,10 +15,11 @@ use crate::messages::TunnelOrder;
 
 /// A changed route or SA is noticed within this time.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Tunnels in transport mode are checked this rarely while no SA changes, for those that this node has taken over.
+/// While no SA changes, tunnels in transport mode are checked only every Nth tick. That check covers tunnels
+/// that this node has taken over.
 const TICKS_PER_CHECK: u32 = 10;
 
-/// To be spawned; ends with its task.
+/// Updates the tunnels' IPsec channels periodically. Spawn it as a task.
 pub async fn keep(shared: Arc<Shared>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -38,10 +39,12 @@ pub async fn keep(shared: Arc<Shared>) {
     }
 }
 
-/// A new SA carries data only after the peer has answered through it, so an idle peer needs a HELLO.
+/// Sends a HELLO on each tunnel that has a new SA, because an SA carries data only after the peer has
+/// answered through it.
 ///
-/// After a crash of either IKE daemon, the kernel still has an SA that the peer has replaced. Each tunnel therefore tries a
-/// newer SA, but only once, because a peer may prefer the older one. `successors` remembers these attempts.
+/// After a crash of either IKE daemon, the kernel still has an SA that the peer has replaced. Each tunnel
+/// therefore tries a newer SA, but only once, because a peer may prefer the older one. `successors` records
+/// these attempts.
 fn confirm_associations(shared: &Shared, channels: &Channels, successors: &mut HashMap<TunnelId, Mark>) {
     let tried = std::mem::take(successors);
     for (id, tunnel) in shared.directory.ipsec_tunnels(Mode::Transport) {
@@ -55,7 +58,7 @@ fn confirm_associations(shared: &Shared, channels: &Channels, successors: &mut H
         if is_confirmed && (successor.is_none() || successor == tried) {
             continue;
         }
-        // Another client's SA may get the same mark later.
+        // Clear the mark, because another client's SA may get the same mark later.
         tunnel.shared.set_channel(0);
         if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
             shared.engine.order_tunnel(id, TunnelOrder::Probe);
@@ -68,7 +71,7 @@ fn follow_routes(shared: &Shared) {
     for (_, tunnel) in shared.directory.ipsec_tunnels(Mode::Routed) {
         let (local, peer) = (tunnel.local.map(|local| local.ip()), tunnel.peer.ip());
         let route = routes.entry((local, peer));
-        // If the kernel does not answer, the last interface is still a safe one.
+        // If the route lookup fails, it is safe to keep the previous interface.
         if let Ok(interface) = route.or_insert_with(|| shared.ipsec.interface_to(local, peer)) {
             tunnel.shared.set_channel(interface.map_or(0, Interface::get));
         }

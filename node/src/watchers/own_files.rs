@@ -11,13 +11,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const LOOK: Duration = Duration::from_secs(5);
-/// After files that were not taken. What was wrong may be elsewhere, such as a filter that sessions still have.
+/// The delay before a rejected reload is retried. The cause may be outside the files, such as a filter that
+/// sessions still use.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// What tells one state of a file from another: modified at (seconds, nanoseconds), octets, inode. `None`: it is not there.
+/// Identifies a version of a file: modification time (seconds, nanoseconds), size and inode. `None` if the
+/// file does not exist.
 type State = Option<(i64, i64, u64, u64)>;
 
-/// The files as they were when they were read, and when they were last looked at.
+/// Detects file changes by comparing the versions at the last load with those at the last poll.
 #[derive(Debug, Default)]
 pub struct Seen {
     in_force: BTreeMap<PathBuf, State>,
@@ -26,7 +28,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// As they are now.
+    /// Records the current versions of `files`.
     pub fn now(files: Vec<PathBuf>) -> Self {
         let files = look(files);
         Self {
@@ -36,12 +38,12 @@ impl Seen {
         }
     }
 
-    /// They were read in vain, and are to be read again.
+    /// Records that the reload failed, so that it is retried.
     pub fn refused(&mut self) {
         self.was_refused = true;
     }
 
-    /// Returns when one of `files` is another than it was, and has been left alone for a while.
+    /// Waits until one of `files` has changed and then stayed the same for one poll interval.
     pub async fn until_changed(&mut self, files: impl Fn() -> Vec<PathBuf>) {
         if std::mem::take(&mut self.was_refused) {
             sleep(PAUSE).await;
@@ -60,7 +62,7 @@ impl Seen {
     }
 
     fn is_changed_by(&mut self, now: BTreeMap<PathBuf, State>) -> bool {
-        // Who is still writing is given time.
+        // Require two equal polls, because a file may still be being written.
         let is_changed = self.in_force != now && self.last == now;
         self.last.clone_from(&now);
         if is_changed {
@@ -70,7 +72,8 @@ impl Seen {
     }
 }
 
-/// By links, which is how a platform swaps whole folders at once.
+/// Reads the version of each file. Follows symbolic links, which container platforms use to swap a whole
+/// directory atomically.
 fn look(files: Vec<PathBuf>) -> BTreeMap<PathBuf, State> {
     let state = |path: &PathBuf| {
         let found = fs::metadata(path).ok()?;

@@ -14,14 +14,14 @@ use crate::table::path_mtu::{PathKey, Paths};
 
 const LOG_TARGET: &str = "holdfast::watchers::path_mtu";
 
-/// A way that becomes narrower is noticed by the first packet that the kernel refuses; this is for one that becomes wider, or whose
-/// route says less than its interface. A look costs some microseconds for each LAC.
+/// A decrease of the path MTU is noticed when the kernel rejects a packet. Polling finds an increase, or a
+/// route whose MTU is below its interface's. A poll takes a few microseconds per LAC.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sizes of which the log speaks; there are hardly more kinds of ways to LACs.
+/// The maximum number of distinct MTUs that are logged. A network rarely has more.
 const SAID_MAX: usize = 16;
 
-/// To be spawned; ends with its task.
+/// Polls the path MTUs periodically. Spawn it as a task.
 pub async fn keep(common: Common) {
     let mut paths = Paths::new(common.config.clone());
     let mut said = BTreeSet::new();
@@ -50,7 +50,8 @@ fn look(common: &Common, paths: &mut Paths, said: &mut BTreeSet<u16>) {
     }
 }
 
-/// The largest packet, octets, that the owner of a session can send to its subscriber, as far as this node knows.
+/// Returns the size in bytes of the largest packet that a session's owner can send to the subscriber, based
+/// on the last known path MTU.
 pub fn carried(common: &Common, tunnel: TunnelId, row: &SessionRow) -> u16 {
     let Some(facts) = common.directory.tunnel(tunnel) else {
         return path::UNLIMITED;
@@ -68,7 +69,7 @@ pub fn carried(common: &Common, tunnel: TunnelId, row: &SessionRow) -> u16 {
     path::room(told.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
 }
 
-/// Says once of each size that it is less than sessions may have.
+/// Logs that the path limits packets to less than `[ppp] mtu`, once for each distinct size.
 fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
     let overhead = path::overhead(&tunnel.peer);
     let room = path::room(mtu, overhead);

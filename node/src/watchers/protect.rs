@@ -1,10 +1,9 @@
-//! Keeps the packet threads' list of protected addresses up to date, which subscribers must not reach
-//! ([`crate::dataplane::protect`]). The list covers this host, the other members, the routers, the LACs and
-//! `[protect]`.
+//! Maintains the addresses that subscribers must not reach ([`crate::dataplane::protect`]), and sends them to
+//! the packet threads. The list covers this host, the other members, the routers, the LACs and `[protect]`.
 //!
 //! ```text
 //!   kernel: local table, next hops --+
-//!   BIRD and [anycast]: routers -----+--> Wanted --> the packet threads
+//!   BIRD and [anycast]: routers -----+--> protected set --> the packet threads
 //!   table: LACs with tunnels --------+
 //!   reports of the other members ----+    addresses of this host and its routers --> the other members
 //! ```
@@ -34,16 +33,16 @@ use crate::table::Common;
 
 const LOG_TARGET: &str = "holdfast::watchers::protect";
 
-/// An address that comes is protected after this long at most. A look costs some microseconds for each LAC.
+/// A new address is protected within this time. A poll takes a few microseconds per LAC.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// After so many looks the other members are told anew what this host takes: one may have started meanwhile.
+/// This host's addresses are resent every Nth poll, for members that have started since.
 const LOOKS_PER_WORD: u32 = 5;
 
-/// Networks that one line of the log names.
+/// The maximum number of networks in one log line.
 const SAID_MAX: usize = 12;
 
-/// What was found at one look.
+/// The addresses to protect, and the rules that exempt traffic from the protection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Wanted {
     networks: BTreeSet<IpNet>,
@@ -51,16 +50,17 @@ struct Wanted {
     open: Vec<Rule>,
 }
 
-/// What the kernel says.
+/// The addresses that are read from the kernel's routing tables.
 #[derive(Clone, Debug, Default)]
 struct Host {
-    /// What this host takes itself.
+    /// The addresses that the kernel delivers locally.
     own: BTreeSet<IpNet>,
-    /// By which LACs and the internet are reached.
+    /// The next hops towards the LACs and the internet.
     routers: BTreeSet<IpAddr>,
 }
 
-/// Tells the packet threads what is known at the start, before they hear of the sessions of this table.
+/// Sends the initial protected addresses to the packet threads. Call it before they receive the sessions of
+/// `table`.
 pub async fn before_sessions(common: &Common, table: &Table) {
     let rows = table.tunnels().map(|(_, tunnel)| tunnel.row());
     let lacs = rows
@@ -71,17 +71,17 @@ pub async fn before_sessions(common: &Common, table: &Table) {
     note_failure(&looked, &mut false, &common.metrics);
     let config = common.config.load();
     let beside = beside(&config, &looked.unwrap_or_default(), &Outlook::default());
-    // A packet thread that has ended stops the node.
+    // Ignore the error, because the exit of a packet thread stops the node anyway.
     let _ = common
         .dataplane
         .update(Wanted::of(common, &config, beside, lacs).update());
 }
 
-/// Returns when the packet threads have been told of all tunnels; goes on in a task.
+/// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
 pub async fn start(common: Common, outlook: Arc<ArcSwap<Outlook>>) -> JoinHandle<()> {
     let (first, is_over) = oneshot::channel();
     let task = tokio::spawn(keep(common, outlook, Some(first)));
-    // The sender is dropped.
+    // The task drops the sender after its first poll.
     let _ = is_over.await;
     task
 }
@@ -133,7 +133,7 @@ impl Wanted {
     }
 }
 
-/// In a thread that may wait for the kernel.
+/// Reads the local addresses and next hops from the kernel, on a thread that may block.
 async fn ask(lacs: &BTreeSet<IpAddr>) -> io::Result<Host> {
     let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
     let looked = tokio::task::spawn_blocking(move || {
@@ -164,7 +164,8 @@ fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metr
     }
 }
 
-/// What this host takes and the routers beside it, but for what every host has.
+/// Returns the addresses of this host and its adjacent routers, without reserved ranges such as loopback and
+/// multicast.
 fn beside(config: &Config, host: &Host, outlook: &Outlook) -> BTreeSet<IpNet> {
     let mut routers = host.routers.clone();
     routers.extend(config.anycast.iter().flat_map(|anycast| &anycast.neighbours));
@@ -177,7 +178,8 @@ fn beside(config: &Config, host: &Host, outlook: &Outlook) -> BTreeSet<IpNet> {
     beside
 }
 
-/// All but the LACs. `beside`: see there.
+/// Returns all protected networks except the LACs. The last argument has the addresses of this host and its
+/// routers.
 fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
     let mut networks = beside;
     networks.extend(networks::nobodys_all());
@@ -190,7 +192,7 @@ fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpN
     }
     let found = members.map_or_else(Vec::new, |members| members.peers().addresses());
     networks.extend(found.into_iter().map(|(_, ip)| IpNet::from(ip)));
-    // These never leave a subscriber's link.
+    // Omit IPv6 multicast and link-local addresses, because such packets never leave a subscriber's link.
     networks.retain(|net| match net {
         IpNet::V4(_) => true,
         IpNet::V6(net) => !net.network().is_multicast() && !net.network().is_unicast_link_local(),

@@ -16,10 +16,10 @@ use crate::table::Common;
 
 const LOG_TARGET: &str = "holdfast::watchers::removed";
 
-/// How often who does not belong is told.
+/// How often connected non-members are notified.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// To be spawned; ends with its task.
+/// Notifies removed nodes, and reacts to this node's own removal. Spawn it as a task.
 pub async fn keep(common: Common) {
     let Some(members) = &common.members else { return };
     let node = common.config.load().node.id;
@@ -36,7 +36,7 @@ pub async fn keep(common: Common) {
             fast.suspend(removed);
         }
         was_removed = removed;
-        // Who hears no leader may know of old members only.
+        // Without contact to a leader, this node's member list may be out of date.
         if !removed && !members.is_lonely() && common.table.published().status().leader_id != NodeId::NONE {
             tell_strangers(members);
         }
@@ -47,7 +47,7 @@ fn tell_strangers(members: &Members) {
     let group = members.group();
     for node in members.peers().connected() {
         if !group.voters.is_empty() && !group.contains(node) {
-            // Said again in a second.
+            // Ignore the error, because the message is repeated every second.
             let _ = members
                 .peers()
                 .send(node, Frame::Order(Message::NoMember.encode()));
@@ -55,7 +55,7 @@ fn tell_strangers(members: &Members) {
     }
 }
 
-/// What has happened to a node that was removed, and what to do.
+/// Returns the warning for a removed node, with the remedy.
 pub fn removed_text(node: NodeId) -> String {
     format!(
         "this node was removed from the cluster: it owns no tunnels, announces no routes and does not vote. \

@@ -14,7 +14,7 @@ use crate::table::Common;
 
 const LOG_TARGET: &str = "holdfast::watchers::ride_through";
 
-/// Decides once, publishes the decision and logs a change.
+/// Decides whether the node rides through, publishes the decision, and logs any change.
 pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
     let Some(members) = &common.members else { return };
     let (published, config) = (common.table.published(), common.config.load());
@@ -45,7 +45,7 @@ pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
     }
 }
 
-/// For how much longer this node rides through; `None` if it does not.
+/// Returns the remaining ride-through time, or `None` if this node is not riding through.
 pub fn remaining(common: &Common) -> Option<Duration> {
     match common.table.published().ride_through.decision().mode {
         Mode::Riding { until } => Some(Duration::from_secs(
@@ -55,7 +55,7 @@ pub fn remaining(common: &Common) -> Option<Duration> {
     }
 }
 
-/// Says that this node rides through, or why it cannot.
+/// Returns a status warning if this node is riding through, or has lost its quorum and cannot ride through.
 pub fn condition(common: &Common) -> Option<Condition> {
     if let Mode::Unable(obstacle) = common.table.published().ride_through.decision().mode {
         return Some(ConditionCode::NoRideThrough.with(format!(

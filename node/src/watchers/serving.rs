@@ -25,102 +25,106 @@ use crate::table::Common;
 const LOG_TARGET: &str = "holdfast::watchers::serving";
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Looks before something is said: BGP sessions take some seconds to come up.
+/// The number of polls before a missing route announcement is logged. BGP sessions take a few seconds to come
+/// up.
 const PATIENCE_LOOKS: u32 = 10;
-/// Looks between two reminders, ten minutes.
+/// The number of polls between repeated warnings: ten minutes.
 const REMINDER_LOOKS: u32 = 600;
 
-/// What is said where this process does not hear from BIRD which routers are up.
+/// The warning for a process that has no permission to query BIRD.
 pub const FORBIDDEN: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
                              routers are up; add SupplementaryGroups=bird to the systemd unit, or set \
                              [anycast] bird_socket if the socket has a different path";
 
-/// What counts.
+/// The inputs that decide whether this node can serve subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// It is being stopped, or its table has ended.
+    /// The node is stopping, or its session table has stopped.
     pub ends: bool,
-    /// Its table has failed, and it only forwards.
+    /// Set if the session table has failed, so that the node only forwards.
     pub frozen: Option<TableFailure>,
-    /// It was removed from the cluster.
+    /// The node was removed from the cluster.
     pub is_removed: bool,
-    /// It has not followed the group for too long, or not yet, and forwards nothing.
+    /// The node forwards nothing, because it is not yet in sync with the leader or has been out of sync for
+    /// too long.
     pub is_isolated: bool,
-    /// It has just started, and its fast path is not ready yet. Not set while a member stops, which counts on this node.
+    /// The node has just started, and its fast path is not ready yet. Not set while another member is
+    /// stopping, because that member relies on this node.
     pub is_loading: bool,
-    /// It hears no quorum.
+    /// The node cannot reach a quorum.
     pub is_lonely: bool,
-    /// It only votes, and owns nothing any more.
+    /// The node is a witness, and no longer owns any group.
     pub is_witness: bool,
-    /// `None` before the first look at them.
+    /// The reachability of the LACs and the core. `None` before the first check.
     pub ways: Option<Ways>,
-    /// What the best of the other nodes can surely do; `None` if there is none.
+    /// The best confirmed reachability among the other nodes. `None` if there is no other node.
     pub others: Option<Extent>,
-    /// Of its threads.
+    /// The health of the node's threads.
     pub health: Health,
-    /// What the best of the other nodes that are not sick can surely do; `None` if there is none.
+    /// The best confirmed reachability among the other nodes with healthy threads. `None` if there is no such
+    /// node.
     pub healthy_others: Option<Extent>,
-    /// Why nobody announces it.
+    /// Why BIRD does not announce the node's routes. `None` if there is no known problem.
     pub silence: Option<Silence>,
-    /// Why it is unfit to own tunnels; empty if it is fit.
+    /// Why the node is unfit to own tunnels. Empty if it is fit.
     pub unfit: Vec<Lack>,
-    /// It lacks a filter in use that a healthy member has.
+    /// Sessions use a filter that this node lacks but a healthy member has.
     pub drops_sessions: bool,
 }
 
-/// Why the routers do not hear of a node.
+/// Why a node's routes are not announced to the routers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Silence {
     /// BIRD does not answer.
     Dead(String),
-    /// It may be well; this process may not ask.
+    /// This process has no permission to query BIRD, which may be working.
     Unknown,
-    /// It has sessions with routers and tells them nothing.
+    /// BIRD is not configured for the routers, or exports no routes to them.
     Unconfigured,
-    /// It has no session with any router.
+    /// BIRD has no established BGP session with any router.
     Unheard,
-    /// See [`Facts::is_loading`].
+    /// The fast path is still loading the sessions. See [`Facts::is_loading`].
     Loading,
 }
 
-/// What keeps a node from doing its whole work.
+/// A problem that prevents a node from giving full service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hindrance {
-    /// See [`Facts::is_isolated`].
+    /// The node is out of sync with the leader, and forwards nothing.
     Isolated,
-    /// See [`Facts::is_lonely`].
+    /// The node cannot reach a quorum.
     NoQuorum,
-    /// Nothing leads to the LACs.
+    /// The node has no route to the LACs.
     NoWayToLacs,
-    /// Nothing leads to the core.
+    /// The node has no route to the core.
     NoWayToCore,
-    /// The routers do not hear of it.
+    /// The node's routes are not announced to the routers.
     NotAnnounced(Silence),
-    /// Its threads stall repeatedly.
+    /// The node's threads stall repeatedly.
     Stalling,
-    /// One of its threads has stopped.
+    /// One of the node's threads has stopped making progress.
     Hung,
-    /// See [`Facts::frozen`].
+    /// The session table has failed, and the node only forwards.
     Frozen(TableFailure),
-    /// See [`Facts::unfit`].
+    /// The node lacks something that it needs to own tunnels.
     Unfit(Lack),
 }
 
-/// Where the [`Facts`] come from.
+/// The shared state from which the [`Facts`] are read.
 #[derive(Clone, Debug)]
 pub struct Sources {
     /// The session table and the members.
     pub common: Common,
     /// Whether the node is stopping.
     pub gate: Arc<Gate>,
-    /// The routes and BIRD.
+    /// The latest state of the routes and of BIRD.
     pub outlook: Arc<ArcSwap<Outlook>>,
-    /// The threads.
+    /// The heartbeats of the threads.
     pub pulses: Arc<Pulses>,
 }
 
 impl Sources {
-    /// Gathers the facts.
+    /// Reads the current inputs of the readiness decision.
     pub fn facts(&self) -> Facts {
         Facts {
             health: self.pulses.condition().health,
@@ -159,7 +163,8 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
     }
 }
 
-/// Only routers that the configuration names are ours to speak to.
+/// Returns why BIRD does not announce this node's routes. If the configuration lists routers, only those are
+/// considered.
 fn silence(config: &Config, outlook: &Outlook) -> Option<Silence> {
     let neighbours = config.anycast.as_ref().map(|anycast| &anycast.neighbours)?;
     let routers = match outlook.speaker.as_ref()? {
@@ -182,18 +187,18 @@ fn silence(config: &Config, outlook: &Outlook) -> Option<Silence> {
 }
 
 impl Facts {
-    /// How much it has to say to the routers.
+    /// Decides whether the node's routes are announced normally, announced as a last resort, or withdrawn.
     pub fn standing(&self) -> Standing {
         let Some(ways) = self.ways else {
             return Standing::Withdrawn;
         };
         match () {
-            // What comes here would be dropped, or only passed on, by a table that is not kept up.
+            // Packets that arrive here would be dropped, or forwarded according to a stale table.
             () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
             // The slow path could not carry the node's share of the traffic.
             () if self.awaits_fast_path() => Standing::Withdrawn,
             () if self.frozen.is_some() => Standing::LastResort,
-            // A witness does not look after its ways.
+            // A witness does not check its reachability.
             () if self.is_lonely || self.is_witness => Standing::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
             () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
@@ -211,7 +216,8 @@ impl Facts {
         self.is_loading && self.healthy_others.is_some()
     }
 
-    /// What is wrong, worst first. Of a node that ends or was removed others speak.
+    /// Returns the node's problems, the worst first. Returns none for a stopping or removed node, because
+    /// other code reports those states.
     pub fn hindrances(&self) -> Vec<Hindrance> {
         if self.ends || self.is_removed {
             return Vec::new();
@@ -236,12 +242,12 @@ impl Facts {
 }
 
 impl Hindrance {
-    /// Whoever finds it out says so.
+    /// Whether the code that detects this problem already logs it.
     fn is_said_at_once(&self) -> bool {
         !matches!(self, Self::NotAnnounced(_))
     }
 
-    /// The same as [`Self::text`], with its code.
+    /// Returns [`Self::text`] together with its condition code.
     pub fn condition(&self) -> Condition {
         let code = match self {
             Self::Isolated => ConditionCode::Isolated,
@@ -257,7 +263,7 @@ impl Hindrance {
         code.with(self.text())
     }
 
-    /// What it is, what it costs, and what to do.
+    /// Describes the problem, its effect and the remedy.
     pub fn text(&self) -> String {
         match self {
             Self::Isolated => "this node is isolated (not in sync with the leader), so it forwards no \
@@ -320,7 +326,7 @@ impl Silence {
     }
 }
 
-/// To be spawned; ends with its task. Says what hinders this node, and says it again while it lasts.
+/// Logs this node's problems, and repeats the warnings while they last. Spawn it as a task.
 pub async fn keep(sources: Sources) {
     let mut ticks = tokio::time::interval(LOOK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -334,15 +340,15 @@ pub async fn keep(sources: Sources) {
     }
 }
 
-/// When to speak of what.
+/// Decides when each problem is logged.
 #[derive(Debug, Default)]
 struct Reporter {
-    /// For how many looks each has lasted.
+    /// The current problems, each with the number of polls for which it has lasted.
     lasting: Vec<(Hindrance, u32)>,
 }
 
 impl Reporter {
-    /// What is to be said now.
+    /// Records the problems of one poll, and returns those that must be logged now.
     fn handle_look(&mut self, hindrances: Vec<Hindrance>) -> Vec<Hindrance> {
         let before = std::mem::take(&mut self.lasting);
         let lasted = |one: &Hindrance| {
@@ -433,9 +439,10 @@ mod tests {
             (of(Way::Lost, Way::There, whole), Standing::LastResort),
             (of(Way::There, Way::InDoubt, whole), Standing::LastResort),
             (of(Way::Lost, Way::Lost, part), Standing::LastResort),
-            // It is back, and the others are not sure of theirs.
+            // This node's route to the core has just returned, and no other node has confirmed routes to both
+            // sides.
             (of(Way::There, Way::Returning, part), Standing::Ready),
-            // The core's router is gone for all.
+            // All nodes have lost the core router.
             (of(Way::There, Way::Lost, part), Standing::Ready),
             (of(Way::Lost, Way::Lost, None), Standing::Ready),
         ];

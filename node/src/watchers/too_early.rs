@@ -13,16 +13,16 @@ use crate::table::Common;
 
 const LOG_TARGET: &str = "holdfast::watchers::too_early";
 
-/// A cluster that starts as a whole agrees on the version within this time.
+/// If all members start together, they agree on the table version within this time.
 const AGREEMENT: Duration = Duration::from_secs(30);
 
-/// To be spawned when a node starts: says it once.
+/// Checks the configuration once, shortly after startup. Spawn it as a task.
 pub async fn look(common: Common) {
     tokio::time::sleep(AGREEMENT).await;
     warn(&common, &common.config.load());
 }
 
-/// Says it if there is something to say about this file.
+/// Logs a warning if `config` has sections that the cluster's table version does not support.
 pub fn warn(common: &Common, config: &Config) {
     let version = common.table.published().version();
     let (sections, until) = early(config, version);
@@ -39,10 +39,11 @@ pub fn warn(common: &Common, config: &Config) {
     }
 }
 
-/// No release with an older table version has rates from the line, or aggregates.
+/// The first table version whose releases can have aggregates, and rate limits derived from the line speed.
 const LINE_RATES_FROM: u32 = 10;
 
-/// The sections of which the table knows nothing at this version, and the version that knows them all.
+/// Returns the configured sections that table version `version` does not support, and the version that
+/// supports them all.
 fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
     let ipv6 =
         |pool: &crate::config::PoolConfig| !pool.ipv6.link.is_empty() || !pool.ipv6.delegated.is_empty();

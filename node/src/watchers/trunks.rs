@@ -20,16 +20,17 @@ const LOG_TARGET: &str = "holdfast::watchers::trunks";
 
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The port guard is installed again after this long, because a reload of the firewall can remove it.
+/// The nftables rules that isolate whole ports are reinstalled this often, because a firewall reload can
+/// remove them.
 const GUARD_AGAIN: Duration = Duration::from_secs(10);
 
-/// The VLANs that the pseudowires need on each trunk. A whole port has none.
+/// The VLANs that the pseudowires need on each trunk. The set is empty if a pseudowire uses the whole port.
 type Needs = BTreeMap<Arc<str>, BTreeSet<Vlan>>;
 
-/// Why the node cannot use a VLAN of one trunk, or with [`TrunkFaults::ALL`] any.
+/// The unusable VLANs of one trunk, each with the reason. The key [`TrunkFaults::ALL`] means the whole trunk.
 type Faults = BTreeMap<u16, String>;
 
-/// What the kernel reports.
+/// The host's network interfaces, and the indexes of those that have an IP address.
 struct Host {
     links: Vec<Link>,
     addressed: Vec<u32>,
@@ -40,19 +41,19 @@ struct Watch {
     sockets: BTreeMap<Arc<str>, Arc<TrunkSockets>>,
     /// Sockets that a packet thread may still use.
     retired: Vec<Arc<TrunkSockets>>,
-    /// The names and indexes of the ports that are guarded.
+    /// The names and indexes of the ports that nftables isolates from the host.
     guarded: Vec<(String, u32)>,
-    /// `None` before the first success, and after a failure.
+    /// When the nftables rules were last installed. `None` before the first success, and after a failure.
     guarded_at: Option<Instant>,
     faults: TrunkFaults,
 }
 
-/// To be spawned; ends with its task.
+/// Checks the trunks periodically. Spawn it as a task.
 pub async fn keep(common: Common) {
     let mut watch = Watch::default();
     let mut ticks = tokio::time::interval(LOOK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first round removes a guard that an earlier configuration has left.
+    // The first round always runs, to remove nftables rules that an earlier configuration has left.
     for round in 0_u64.. {
         ticks.tick().await;
         let config = common.config.load_full();
@@ -139,10 +140,11 @@ impl Watch {
         self.sockets.iter().filter_map(trunk).collect()
     }
 
-    /// Keeps the frames of whole ports away from the host. The kernel ignores tagged frames by itself.
+    /// Installs nftables rules that keep the frames of whole-port pseudowires from the host's network stack.
+    /// VLANs need no rules, because the kernel ignores their tagged frames.
     fn guard(&mut self, tun: &str, host: &Host, needs: &Needs) -> Result<(), String> {
         let whole = needs.iter().filter(|(_, vlans)| vlans.is_empty());
-        // A port keeps its guard if it gets an address, which may have come from the customer.
+        // A port stays isolated if it gets an address, because the address may have come from the customer.
         let is_port = |link: &&Link| {
             host.usable(&link.name, true).is_ok()
                 || self.guarded.iter().any(|(_, index)| *index == link.index)
@@ -177,7 +179,7 @@ impl Host {
         Ok(Self { links, addressed })
     }
 
-    /// The interface, unless it is no trunk at all.
+    /// Returns the interface `name`, or the reason why it cannot be used as a trunk.
     fn usable(&self, name: &str, is_whole: bool) -> Result<&Link, String> {
         let link = self
             .links

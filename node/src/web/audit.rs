@@ -9,7 +9,8 @@ use crate::names::printable;
 
 const LOG_TARGET: &str = "holdfast::web::audit";
 
-/// One request. Nothing of it is cut off in the log, or padding could hide whom it concerns.
+/// The audit record of one request. It is never truncated, because padding could otherwise hide which
+/// subscriber it concerns.
 #[derive(Debug)]
 pub struct Entry<'a> {
     pub operator: &'a str,

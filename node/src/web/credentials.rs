@@ -1,4 +1,4 @@
-//! Passwords and tokens, and the hashes of them that the configuration holds.
+//! Generates, hashes and verifies console passwords and API tokens.
 
 use std::num::NonZeroU32;
 
@@ -10,34 +10,35 @@ use crate::config::{AccountConfig, Secret};
 
 /// OWASP's recommendation for PBKDF2 with SHA-256, for a password that a person has chosen.
 pub const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-/// A random password cannot be guessed however fast its hash is.
+/// A random password needs few iterations, because it cannot be guessed even with a fast hash.
 pub const ITERATIONS_IF_RANDOM: NonZeroU32 = NonZeroU32::new(1_000).unwrap();
 /// Lets secret scanners recognize a token.
 const TOKEN_PREFIX: &str = "hft_";
 
-/// A new token with 256 random bits.
+/// Generates a token with 256 random bits.
 pub fn new_token() -> String {
     format!("{TOKEN_PREFIX}{}", hexadecimal(&rand::random::<[u8; 32]>()))
 }
 
-/// The `token_hash` of a token.
+/// Returns the `token_hash` of a token.
 pub fn hash_token(token: &str) -> String {
     format!("{TOKEN_SCHEME}:{}", sha256(token))
 }
 
-/// The `password_hash` of a password, with a new salt.
+/// Returns the `password_hash` of a password, with a new salt.
 pub fn hash_password(password: &[u8], iterations: NonZeroU32) -> String {
     let salt = &hexadecimal(&rand::random::<[u8; 16]>());
     derive(password, PasswordHash { iterations, salt })
 }
 
-/// The account that has this token.
+/// Finds the account that has this token.
 pub(super) fn by_token<'a>(accounts: &'a [AccountConfig], token: &str) -> Option<&'a AccountConfig> {
     let hash = Some(Secret::new(hash_token(token)));
     accounts.iter().find(|account| account.token_hash == hash)
 }
 
-/// Takes about as long without a hash as with one, so that the time does not reveal which accounts exist. Blocks.
+/// Checks a password against `hash`. Without a hash it takes about as long, so that timing does not reveal
+/// which accounts exist. Blocks.
 pub(super) fn is_password(hash: Option<&Secret>, password: &[u8]) -> bool {
     let absent = PasswordHash {
         iterations: ITERATIONS,

@@ -1,4 +1,4 @@
-//! Errors as HTTP responses, and extractors whose errors have the same form.
+//! Converts errors to HTTP responses, and wraps axum's extractors so that their errors have the same format.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Failure {
         Self::new(ErrorCode::BadRequest, message)
     }
 
-    /// `what` says which limit was reached.
+    /// Creates a 429 error. `what` names the limit that was reached.
     pub fn rate_limited(what: &str, wait: Duration) -> Self {
         let wait = Duration::from_secs(wait.as_secs() + 1);
         Self {
@@ -41,7 +41,7 @@ impl Failure {
         }
     }
 
-    /// The response with this failure's status and headers.
+    /// Builds a response with this error's status and headers.
     pub fn with_body(&self, body: impl IntoResponse) -> Response {
         let status = match self.error.code {
             ErrorCode::BadRequest => StatusCode::BAD_REQUEST,
@@ -76,7 +76,8 @@ impl From<ApiError> for Failure {
 }
 
 impl IntoResponse for Failure {
-    /// The body is JSON. The console finds the failure among the extensions, and draws a page instead.
+    /// Builds a JSON response. The error is also stored in its extensions, so that the console can render a
+    /// page instead.
     fn into_response(self) -> Response {
         let mut response = self.with_body(axum::Json(&self.error));
         response.extensions_mut().insert(self);

@@ -1,7 +1,7 @@
-//! Draws series as SVG.
+//! Draws the graphs of loss, latency, throughput and session count as SVG.
 //!
-//! Labels are placed in percent and only the plots are stretched, so the text has the same size at any width. Colours are
-//! attributes, so that an image needs no style sheet; the console overrides them by class.
+//! Labels are placed in percent and only the plots are stretched, so the text has the same size at any width.
+//! Colours are attributes, so that an image needs no style sheet; the console overrides them by class.
 
 mod axis;
 
@@ -15,14 +15,15 @@ use crate::names;
 use crate::service::human;
 use crate::service::story::Clock;
 
-/// In pixels: a panel's title, its plot, the row of marks, and the time axis.
+/// Heights in pixels: a panel's title, its plot, the row of login marks, and the time axis.
 const TITLE: u32 = 30;
 const PLOT: u32 = 84;
 const MARKS: u32 = 14;
 const AXIS: u32 = 24;
 const IMAGE_WIDTH: u32 = 900;
 const IMAGE_MARGIN: u32 = 12;
-/// The scales stand to the left of a graph's box. The console's style sheet leaves the same room.
+/// The width in pixels of the y-axis labels to the left of a graph. The console's style sheet leaves the same
+/// margin.
 const SCALES: u32 = 68;
 /// A single slow reply must not flatten the mean, so the scale ends at this multiple of the highest mean.
 const LATENCY_HEADROOM: f64 = 4.0;
@@ -35,11 +36,11 @@ const AMBER: Ink = Ink("drops", "#a86500");
 const GREY: Ink = Ink("measured", "#828c9a");
 const TEXT: Ink = Ink("label", "#566170");
 
-/// A class and its colour on white.
+/// A CSS class, and its default colour for a white background.
 #[derive(Clone, Copy)]
 struct Ink(&'static str, &'static str);
 
-/// A login or a disconnect.
+/// Marks a login or a disconnect on the time axis.
 #[derive(Clone, Debug)]
 pub struct Mark {
     pub at_unix_s: u64,
@@ -51,7 +52,7 @@ pub struct Mark {
 type Values = Vec<Option<f64>>;
 
 struct Panel {
-    /// The first one is the title.
+    /// The legend's entries. The first entry is the panel's title.
     legend: Vec<(&'static str, Ink)>,
     /// The value at the top of the plot.
     top: f64,
@@ -59,7 +60,8 @@ struct Panel {
     shapes: Markup,
 }
 
-/// The graph of a line or a LAC, for a page. It covers the last `seconds`, or as much of them as was measured.
+/// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
+/// was measured.
 pub fn quality(report: &SeriesReport, clock: Clock, seconds: u64, marks: &[Mark]) -> Markup {
     let times = report
         .bins
@@ -84,7 +86,7 @@ pub fn quality(report: &SeriesReport, clock: Clock, seconds: u64, marks: &[Mark]
     draw(&timeline, &panels, tips, marks, &label)
 }
 
-/// The same as a document of its own.
+/// Draws the graph of a line or a LAC as a standalone SVG document.
 pub fn image(report: &SeriesReport, clock: Clock, seconds: u64) -> String {
     let (width, height) = (SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN, height(3, 0));
     let image = html! {
@@ -96,7 +98,8 @@ pub fn image(report: &SeriesReport, clock: Clock, seconds: u64) -> String {
     image.into_string()
 }
 
-/// The number of sessions over time. A column shows its lowest count, so that a short outage stays visible.
+/// Draws the number of sessions over time. A column shows its lowest count, so that a short outage stays
+/// visible.
 pub fn sessions(counts: &[(u64, u64)], clock: Clock, seconds: u64) -> Markup {
     let timeline = Timeline::new(clock, seconds, 10, counts.iter().map(|(at, _)| *at));
     let lowest = timeline.group(
@@ -134,7 +137,7 @@ type Select<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> Values;
 fn loss(values: Select<'_>) -> Panel {
     let loss = values(Measurement::loss_percent);
     let top = round_up(highest(&loss).max(2.0)).min(100.0);
-    // The line along the bottom tells "no loss" from "not measured".
+    // The line along the bottom distinguishes "no loss" from "not measured".
     let measured: Values = loss.iter().map(|loss| loss.map(|_| 0.0)).collect();
     Panel {
         legend: vec![("Loss", RED)],
@@ -275,7 +278,7 @@ fn draw_mark(mark: &Mark, x: &str, panels: usize) -> Markup {
     }
 }
 
-/// A bar in each column, from its value in `from`, or else from the bottom.
+/// Draws a bar in each column. A bar starts at the column's value in `from`, or else at the bottom.
 fn bars(from: &[Option<f64>], to: &[Option<f64>], top: f64, Ink(class, colour): Ink, opacity: f32) -> Markup {
     let mut path = String::new();
     for (column, to) in to
@@ -299,8 +302,8 @@ fn bars(from: &[Option<f64>], to: &[Option<f64>], top: f64, Ink(class, colour): 
     html! { path.fill.(class) d=(PreEscaped(path)) fill=(colour) fill-opacity=(opacity) {} }
 }
 
-/// A line through the columns, which is broken where nothing was measured. The upload is dashed, so that colour alone does not
-/// tell it from the download.
+/// Draws a step line, with gaps where nothing was measured. The upload is dashed, so that it differs from the
+/// download by more than colour.
 fn steps(values: &[Option<f64>], top: f64, Ink(class, colour): Ink) -> Markup {
     let mut path = String::new();
     for (column, value) in values.iter().enumerate() {
@@ -314,7 +317,7 @@ fn steps(values: &[Option<f64>], top: f64, Ink(class, colour): Ink) -> Markup {
     html! { path.line.(class) d=(PreEscaped(path)) fill="none" stroke=(colour) stroke-width="1.5" stroke-dasharray=[(class == VIOLET.0).then_some("4 3")] vector-effect="non-scaling-stroke" {} }
 }
 
-/// From 1 at the top to 99 at the bottom, so that a line at either end is not cut in half.
+/// Maps a value to a y coordinate from 1 (top) to 99 (bottom), so that a line at either edge is not clipped.
 fn y(value: f64, top: f64) -> f64 {
     99.0 - 98.0 * (value / top).min(1.0)
 }

@@ -1,4 +1,5 @@
-//! Stands before every route: it limits the request, authenticates the account, checks its role, and writes the audit log.
+//! Access control for every HTTP route: rate and size limits, authentication, CSRF protection, the role check
+//! and the audit log.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -33,28 +34,30 @@ const LOG_TARGET: &str = "holdfast::web::guard";
 
 /// The cookie of a console login.
 pub const LOGIN_COOKIE: &str = "holdfast_login";
-/// The field of a form that proves that the form comes from the console.
+/// The form field with the CSRF token, which proves that the form comes from the console.
 pub const CSRF_FIELD: &str = "csrf";
 
 const BODY_BYTES_MAX: usize = 8 * 1024;
-/// Queries, commands and signed links each run so many at a time. More wait on their connections.
+/// The maximum number of concurrent requests of each kind: queries, commands and signed links. Further
+/// requests wait.
 const RUNNING_MAX: usize = 8;
 const STREAMS_MAX: usize = 32;
-/// Wrong passwords for one name from one address.
+/// The limit on failed logins for one account name from one address.
 const FAILURES: Rate = Rate {
     interval: Duration::from_secs(60),
     burst: 5,
 };
-/// Wrong passwords for one name from anywhere, and from one address for any name. One address alone cannot use up a name's.
+/// The limit on failed logins per account name, and also per address. It is high enough that a single address
+/// cannot lock out an account.
 const FAILURES_IN_ALL: Rate = Rate {
     interval: Duration::from_secs(10),
     burst: 30,
 };
 
-/// The state of the limits.
+/// The rate limiters and concurrency limits for HTTP requests.
 #[derive(Debug)]
 pub struct Limits {
-    /// Apart, so that strangers cannot use up an account's requests.
+    /// The limiters are separate, so that unauthenticated clients cannot use up an account's quota.
     accounts: Throttle,
     links: Throttle,
     strangers: Throttle,
@@ -66,17 +69,17 @@ pub struct Limits {
     password_checks: Arc<Semaphore>,
 }
 
-/// What a route demands.
+/// The access rule of a route.
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
-    /// `None`: it needs no account.
+    /// The minimum role. `None` if the route needs no account.
     pub role: Option<Role>,
     /// Whether each request is written to the audit log.
     pub is_logged: bool,
     pub client: Client,
 }
 
-/// Whom a route is for.
+/// The kind of client that a route serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
     /// A page of the console.
@@ -87,11 +90,11 @@ pub enum Client {
     Customer,
 }
 
-/// The account behind a request. Handlers find it among the request's extensions.
+/// The authenticated account of a request. Handlers read it from the request's extensions.
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub account: AccountConfig,
-    /// `None` with a token.
+    /// The console login. `None` if the request used an API token.
     pub login: Option<Login>,
     /// The value of [`CSRF_FIELD`].
     pub csrf_token: String,
@@ -100,7 +103,7 @@ pub struct Caller {
 /// The content of [`LOGIN_COOKIE`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Login {
-    /// How often the account had logged out before.
+    /// The account's logout count at the time of this login. A later logout invalidates the login.
     pub logouts: u64,
 }
 
@@ -135,7 +138,7 @@ impl Web {
         let caller = self.authenticate(&parts.headers);
         match &caller {
             Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
-            // Customers share the address of their portal, so only invalid links count against it.
+            // Customers share the address of their portal, so only invalid links are charged to that address.
             Err(_) if access.client == Client::Customer => {}
             Err(_) => self.limit_stranger(connection.client)?,
         }
@@ -168,7 +171,7 @@ impl Web {
         connection.slot.protecting(to_the_end(turns, handler)).await
     }
 
-    /// The account of a token, or else of a console login.
+    /// Authenticates a request by its bearer token, or else by its login cookie.
     pub fn authenticate(&self, headers: &HeaderMap) -> Result<Caller> {
         let config = self.config();
         let refusal = |text| Failure::new(ErrorCode::Unauthenticated, text);
@@ -200,7 +203,7 @@ impl Web {
         }
     }
 
-    /// Refuses `action` to an account with a lesser role.
+    /// Returns an error that names `action` if the caller's role is below `role`.
     pub fn require(&self, caller: &Caller, role: Role, action: &str) -> Result<()> {
         let AccountConfig { name, role: own, .. } = &caller.account;
         if *own >= role {
@@ -215,12 +218,13 @@ impl Web {
         Err(Failure::new(ErrorCode::NotAllowed, text))
     }
 
-    /// Counts a request through a signed link. All links of an account share one rate, apart from the account's own.
+    /// Rate-limits a request through a signed link. All links of an account share one limit, which is
+    /// separate from the account's own.
     pub fn limit_link_rate(&self, account: &AccountConfig) -> Result<()> {
         self.limit_rate(&self.limits.links, &account.name)
     }
 
-    /// Counts a request that has no account.
+    /// Rate-limits an unauthenticated request by its source address.
     pub fn limit_stranger(&self, client: IpAddr) -> Result<()> {
         self.limit_rate(&self.limits.strangers, network(client))
     }
@@ -245,7 +249,7 @@ impl Web {
         })
     }
 
-    /// The account with this name and password.
+    /// Verifies a login and returns its account. Failed attempts are rate-limited.
     pub async fn check_password(
         &self,
         client: IpAddr,
@@ -274,7 +278,7 @@ impl Web {
             tokio::task::spawn_blocking(check).await
         });
         let is_right = is_right.await?.unwrap_or(false);
-        // An unknown name may be a password in the wrong field.
+        // Do not log an unknown name, because it may be a password typed into the wrong field.
         let operator = Escaped(if account.is_some() {
             name.as_bytes()
         } else {
@@ -293,7 +297,7 @@ impl Web {
         Ok(account)
     }
 
-    /// One of the places for responses that do not end at once.
+    /// Acquires one of the limited permits for event streams.
     pub fn place_for_stream(&self) -> Result<OwnedSemaphorePermit> {
         self.limits.streams.clone().try_acquire_owned().map_err(|_| {
             self.metrics().hit(Limit::WebStreams);
@@ -304,7 +308,7 @@ impl Web {
         })
     }
 
-    /// Refuses a request that a page of another site has made a browser send.
+    /// Refuses a cross-site request, based on the Sec-Fetch-Site or Origin header.
     fn refuse_other_site(&self, headers: &HeaderMap) -> Result<()> {
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let is_own = match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
@@ -315,7 +319,8 @@ impl Web {
         is_own.then_some(()).ok_or_else(|| self.forgery())
     }
 
-    /// A browser adds the login's cookie by itself, so a command must prove that it comes from the console. A token needs no proof.
+    /// Protects against CSRF. A browser adds the login cookie automatically, so a command must prove that it
+    /// comes from the console. A request with an API token needs no proof.
     fn refuse_forgery(&self, access: Access, parts: &Parts, caller: &Caller, body: &[u8]) -> Result<()> {
         let is_query = parts.method.is_safe();
         // Another site may link to a page.
@@ -362,7 +367,7 @@ impl Web {
     }
 }
 
-/// The connection of a request.
+/// Returns the connection on which a request arrived.
 pub fn connection(parts: &Parts) -> Connection {
     parts
         .extensions
@@ -371,7 +376,7 @@ pub fn connection(parts: &Parts) -> Connection {
         .clone()
 }
 
-/// The value of a cookie.
+/// Returns the value of the cookie `name`.
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Another application on this host may have set a cookie that is not ASCII.
     let pairs = headers
@@ -389,13 +394,13 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
         .next()
 }
 
-/// The fields of a query or a form.
+/// Decodes a URL-encoded query or form.
 pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
     serde_urlencoded::from_bytes(encoded).unwrap_or_default()
 }
 
-/// Waits for a turn, and then finishes the work also if the client goes away: a command must not stop half way, and work that
-/// has moved to another thread must keep its turn.
+/// Acquires a permit, then runs `work` to completion even if the client disconnects. A command must not stop
+/// halfway, and work that has moved to another thread must keep its permit.
 async fn to_the_end<T: Send + 'static>(
     turns: &Arc<Semaphore>,
     work: impl Future<Output = T> + Send + 'static,
@@ -410,7 +415,8 @@ async fn to_the_end<T: Send + 'static>(
     })
 }
 
-/// A host usually has a whole IPv6 /64.
+/// Returns the key for rate-limiting a client: its IPv4 address, or its IPv6 /64, because a host usually has
+/// a whole /64.
 fn network(client: IpAddr) -> IpAddr {
     match client {
         IpAddr::V4(_) => client,

@@ -26,10 +26,10 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::web::keyring";
 
-/// In the data directory.
+/// The name of the key file in the data directory.
 const FILE: &str = "web-keys";
 const VERSION: u32 = 1;
-/// How often the other members are told, besides at each change.
+/// How often the keys are sent to the other members. They are also sent after each change.
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Something that can be signed. A signature for one purpose is invalid for any other.
@@ -37,7 +37,7 @@ pub trait Claim: Serialize + DeserializeOwned {
     const PURPOSE: &str;
 }
 
-/// See the module.
+/// The signing keys of all members, and the logout count of each account.
 #[derive(Debug)]
 pub struct Keyring {
     common: Common,
@@ -50,7 +50,7 @@ pub struct Keyring {
 struct Keys {
     version: u32,
     keys: BTreeMap<u64, [u8; 32]>,
-    /// How often each account has logged out. A login that carries a lower number is over.
+    /// The logout count of each account. A login with a lower count is invalid.
     logouts: BTreeMap<String, u64>,
 }
 
@@ -58,7 +58,7 @@ struct Keys {
 type Payload<T> = (u64, String, u64, T);
 
 impl Keyring {
-    /// Loads or creates this node's key. Must be called where tokio runs.
+    /// Loads or creates this node's key. Must be called inside a tokio runtime.
     pub fn start(common: Common) -> Arc<Self> {
         let node = common.config.load().node.clone();
         let stored = load(&node.data_dir.join(FILE));
@@ -79,13 +79,14 @@ impl Keyring {
         keyring
     }
 
-    /// A text for a URL or a cookie. It becomes invalid when the account's password or token changes.
+    /// Signs a claim for use in a URL or a cookie. The signature becomes invalid when the account's password
+    /// or token changes.
     pub fn sign<T: Claim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
         let signer = self.common.config.load().node.id.get();
         self.keys().sign(signer, account, expires_unix_s, claim)
     }
 
-    /// The claim in a text that a member has signed, unless it has expired.
+    /// Returns the account and the claim in `text`, if a member has signed it and it has not expired.
     pub fn verify<'c, T: Claim>(&self, config: &'c Config, text: &str) -> Option<(&'c AccountConfig, T)> {
         self.keys().verify(config, super::now_unix_s(), text)
     }
@@ -174,7 +175,8 @@ impl Keys {
         (now_s < expires_unix_s).then_some((account, claim))
     }
 
-    /// A member decides on its own key. Its copies of other keys only fill gaps, such as the key of a node that is down.
+    /// Merges the keys that member `from` has sent. A member can replace only its own key. Its copies of
+    /// other keys only fill gaps, such as the key of a node that is down.
     fn merge(&mut self, from: u64, theirs: Self) {
         for (node, key) in theirs.keys {
             if node == from || !self.keys.contains_key(&node) {

@@ -1,7 +1,7 @@
 //! The HTTP API and the web console. See `docs/design/web.md`.
 //!
 //! ```text
-//!   server (its own thread) -> guard: rate, account, role, audit log -> api or console -> service -> operator
+//!   server (its own thread) -> access control and audit log -> api or console -> service -> operator
 //! ```
 
 mod api;
@@ -29,11 +29,11 @@ use crate::metrics::Metrics;
 use crate::operator::NodeBackend;
 use crate::operator::members::AllMembers;
 
-/// No inline script or style, nothing from another origin, and no framing.
+/// The Content-Security-Policy: no inline script or style, nothing from another origin, and no framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// What all requests share.
+/// The state that all request handlers share.
 #[derive(Debug)]
 struct Web {
     members: Arc<AllMembers>,
@@ -68,7 +68,7 @@ impl Web {
     }
 }
 
-/// Adds the headers that every response has.
+/// Adds the security headers that every response has.
 fn hardened(mut response: Response) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),

@@ -10,7 +10,7 @@ use super::{Web, now_unix_s};
 use crate::api::{Backend, Condition};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The figures of the LACs take the other members' disks, so they are read only in every so many rounds.
+/// The LACs' statistics are queried only every Nth round, because the query reads the other members' disks.
 const ROUNDS_PER_LAC_QUERY: u64 = 4;
 /// How long the session count is kept.
 pub const KEPT_S: u64 = 25 * 3_600;
@@ -18,16 +18,16 @@ pub const KEPT_S: u64 = 25 * 3_600;
 /// Problems by their [`Condition::identity`].
 pub type Problems = BTreeMap<(u64, String, String), Condition>;
 
-/// See the module.
+/// The history of the session count, and the current problems.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    /// Seconds since 1970, and the sessions of the cluster then.
+    /// Samples of the cluster's session count, each preceded by its Unix time in seconds.
     sessions: Mutex<VecDeque<(u64, u64)>>,
     pub problems: watch::Sender<Problems>,
 }
 
 impl Monitor {
-    /// The oldest first.
+    /// Returns the samples of the session count, the oldest first.
     pub fn session_counts(&self) -> Vec<(u64, u64)> {
         self.sessions().iter().copied().collect()
     }
@@ -45,7 +45,7 @@ impl Monitor {
     }
 }
 
-/// To be spawned.
+/// Samples the session count and the problems periodically. Spawn it as a task.
 pub async fn keep(web: Arc<Web>) {
     let mut lacs = Vec::new();
     for round in 0_u64.. {

@@ -40,7 +40,7 @@ pub enum StartError {
     Thread(#[from] io::Error),
 }
 
-/// The server runs until the process ends.
+/// Handle of the web server, which runs until the process exits.
 #[derive(Debug)]
 pub struct Server {
     runtime: Handle,
@@ -64,7 +64,8 @@ struct Site {
 }
 
 impl Server {
-    /// Until [`Self::hand_over`], every request is refused with the text that `starting` returns.
+    /// Starts the server's thread. Until [`Self::hand_over`], every request is refused with the text that
+    /// `starting` returns.
     pub fn start(
         config: &WebConfig,
         metrics: Arc<Metrics>,
@@ -92,7 +93,7 @@ impl Server {
         })
     }
 
-    /// Serves one more address.
+    /// Starts listening on `address`.
     pub fn listen(&self, address: SocketAddr) -> Result<(), StartError> {
         let _on_own_thread = self.runtime.enter();
         let listener = connections::listen(address).map_err(|error| StartError::Listen(address, error))?;
@@ -111,7 +112,7 @@ impl Server {
         Ok(())
     }
 
-    /// From now on, the node answers.
+    /// Enables the routes. Call it when the node is ready.
     pub fn hand_over(&self, members: Arc<AllMembers>) {
         let site = self.site.clone();
         self.runtime
@@ -135,7 +136,7 @@ impl Site {
 
     async fn answer(&self, request: Request<Incoming>) -> Response {
         self.metrics.count(Counter::WebRequests);
-        // Pipelined requests take turns with those of other connections.
+        // Yield, so that pipelined requests cannot starve other connections.
         tokio::task::yield_now().await;
         let Some(router) = self.router.get() else {
             return Failure::new(ErrorCode::Unavailable, (self.starting)()).into_response();

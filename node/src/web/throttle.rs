@@ -32,12 +32,12 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// Takes a token, or returns how long it takes until there is one.
+    /// Takes a token, or returns the time until one is available.
     pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
         self.buckets()[self.index(key)].take(now, rate.burst, rate.interval)
     }
 
-    /// Returns a token that was taken.
+    /// Puts a token back into the bucket.
     pub fn refund(&self, key: impl Hash, rate: Rate) {
         self.buckets()[self.index(key)].refund(rate.interval);
     }

@@ -1,4 +1,5 @@
-//! Accounting of a real cluster against a server that is scripted: what it hears, whoever dies.
+//! Tests of RADIUS accounting in a real cluster: the records that a scripted server receives when nodes or
+//! the server fail.
 
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
@@ -7,7 +8,7 @@ use crate::data::{Line, l2tp};
 use crate::radius::{Heard, INTERIM, OFF, ON, SECRET, START, STOP, Server};
 use crate::site::{POOL, Site};
 
-/// An IP packet with an echo of four octets.
+/// The size of an IP packet with an ICMP echo of four payload bytes.
 const PING_OCTETS: u64 = 32;
 
 const INPUT_OCTETS: (u8, u8) = (42, 52);
@@ -42,7 +43,7 @@ pub fn until_heard(site: &Site, line: &mut Line, server: &Server, status: u32, t
     server.heard(status)
 }
 
-/// Of one session all copies say the same.
+/// Asserts that all copies of a record are equal, and returns one.
 fn the_one(heard: &[Heard]) -> &Heard {
     assert!(heard.windows(2).all(|pair| pair[0] == pair[1]), "{heard:?}");
     &heard[0]
@@ -85,7 +86,7 @@ fn s_160_a_server_that_was_dead_hears_all_in_order_even_of_a_cluster_that_was_re
     line.hang_up();
     until_heard(&site, &mut line, &server, START, 1);
     line.until_quiet(&site);
-    // What has been counted is written then, and what is owed is in the log.
+    // A clean stop writes the counters, and the pending records are in the Raft log.
     for daemon in daemons {
         daemon.stop(Signal::SIGTERM);
     }
@@ -126,7 +127,7 @@ fn an_owner_that_is_killed_amid_an_interim_leaves_counters_that_do_not_fall() {
     until_heard(&site, &mut line, &server, START, 1);
     line.ping_evenly(&site, &[1, 2, 3]);
     server.set_silent(true);
-    // Between half a minute and a minute after the Start.
+    // The first Interim-Update comes 30 to 60 seconds after the Start.
     let interims = until_heard(&site, &mut line, &server, INTERIM, 1);
     let shown = interims[0].octets(INPUT_OCTETS.0, INPUT_OCTETS.1);
     daemons.remove(0).stop(Signal::SIGKILL);
@@ -144,7 +145,8 @@ fn an_owner_that_is_killed_amid_an_interim_leaves_counters_that_do_not_fall() {
     the_one(&server.heard(START));
 }
 
-/// Ended on purpose at all nodes, the cluster says what is owed and then that it is off; one node that ends does not.
+/// When all nodes are shut down, the cluster sends its pending records and then Accounting-Off. Shutting down
+/// one node sends neither.
 #[test]
 fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
     let site = Site::new();

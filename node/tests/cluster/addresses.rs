@@ -1,4 +1,4 @@
-//! Addresses across members: who keeps one that two are to have, who gets his own again, and limits of sessions.
+//! Tests of address conflicts, address reuse after a redial, and session limits in a cluster.
 
 use std::net::Ipv4Addr;
 
@@ -39,7 +39,7 @@ fn until_over(caller: &mut ConnectedLac, call: SessionId) {
     caller.until("the call is cleared", |caller| caller.lac.line.calls[&call].over);
 }
 
-/// The same while the subscribers of another line answer.
+/// Waits until the call is cleared, while the subscribers of `other` keep responding.
 fn until_over_beside(caller: &mut ConnectedLac, call: SessionId, other: &mut ConnectedLac) {
     caller.until("the call is cleared", |caller| {
         other.turn();
@@ -47,12 +47,12 @@ fn until_over_beside(caller: &mut ConnectedLac, call: SessionId, other: &mut Con
     });
 }
 
-/// Of all nodes.
+/// Returns a counter's sum over all nodes.
 fn counted(site: &Site, name: &str) -> u64 {
     (1..=3).map(|node| site.counter(node, name)).sum()
 }
 
-/// All nodes have 257's address fixed, and this policy.
+/// Configures all nodes with a fixed address for user 257, and with this `address_conflict` policy.
 fn set_policy(site: &Site, address: Ipv4Addr, policy: &str) {
     for node in 1..=3 {
         site.edit(node, |text| {
@@ -65,12 +65,12 @@ fn set_policy(site: &Site, address: Ipv4Addr, policy: &str) {
     }
 }
 
-/// S-153, of which the session table has the last word.
+/// S-153. The session table makes the final decision.
 #[test]
 fn s_153_an_address_that_is_in_use_is_kept_or_taken_over_as_the_policy_says() {
     let site = Site::new();
     let _daemons = site.start_three();
-    // User 258 has it of the pool, before it is fixed for 257.
+    // User 258 gets the address from the pool before it is configured as fixed for user 257.
     let mut of_258 = caller(&site, 1);
     let address = dial(&mut of_258, 2);
     let his = SessionId::new(2).expect("not zero");
@@ -87,7 +87,7 @@ fn s_153_an_address_that_is_in_use_is_kept_or_taken_over_as_the_policy_says() {
         refused(2, &mut of_258);
         assert!(counted(&site, "auth_address_taken_total") > before);
     }
-    // A node that knows nothing of it is told by the table.
+    // The table rejects the address even if the node has not noticed the conflict.
     site.forget_address(2, address);
     refused(2, &mut of_258);
     assert!(counted(&site, "auth_address_refused_total") > 0);
@@ -107,7 +107,7 @@ fn s_153_an_address_that_is_in_use_is_kept_or_taken_over_as_the_policy_says() {
         "as each node has seen it"
     );
 
-    // The same user dials again while his old session answers.
+    // The same user dials again while the old session still responds.
     set_policy(&site, address, "refuse");
     refused(1, &mut of_257);
     set_policy(&site, address, "replace-same-user");
@@ -153,7 +153,7 @@ fn sessions_beyond_a_limit_are_refused_by_name() {
     let _daemons = site.start_three();
     let mut line = caller(&site, 1);
     dial(&mut line, 1);
-    // Of the LAC's profile and of the cluster, at a node that owns none of them.
+    // The limits of the LAC profile and of the cluster, on a node that owns none of the sessions.
     for (section, text_for_lac, limit) in [
         ("[[lac]]", "session limit of the LAC reached", "lac_max_sessions"),
         ("[l2tp]", "session limit of the cluster reached", "max_sessions"),
@@ -176,7 +176,7 @@ fn sessions_beyond_a_limit_are_refused_by_name() {
         site.edit(2, |_| original.clone());
     }
 
-    // Of a user: his first session stays.
+    // The per-user limit. The user's first session stays up.
     site.edit(2, |text| {
         text.replace(FIRST, &format!("{FIRST}max_sessions = 1\n"))
     });

@@ -1,4 +1,4 @@
-//! An aggregate rate in a cluster. `bench --aggregate` measures how well it holds.
+//! Tests an aggregate rate limit in a cluster. `bench --aggregate` measures its accuracy.
 
 use holdfast::api::{AggregateUse, StatusReport};
 use holdfast::call::echo_request;
@@ -19,7 +19,7 @@ fn upstream(site: &Site, node: u8) -> Option<(AggregateUse, bool)> {
         .map(|aggregate| (aggregate.up, aggregate.is_cut_off))
 }
 
-/// Sends far more than the aggregate's rate until something happens.
+/// Sends far more than the aggregate's rate until `happens` returns true.
 fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() -> bool) {
     caller.until(what, |caller| {
         let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;

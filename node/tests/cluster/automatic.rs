@@ -1,4 +1,4 @@
-//! Members that come and go by the files alone, with `[cluster] automatic`: nobody gives an order here.
+//! Tests of `[cluster] automatic`: the membership follows the configuration files, without operator commands.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 
 use crate::site::{POOL, Site, member, text};
 
-/// Writes the file of each node anew, which it takes over by itself if it runs.
+/// Rewrites each node's configuration file. A running node reloads it automatically.
 fn configure(site: &Site, nodes: &[u8], members: &[u8]) {
     for node in nodes {
         site.configure(*node, members, POOL, "automatic = true\n");
@@ -17,7 +17,7 @@ fn configure(site: &Site, nodes: &[u8], members: &[u8]) {
     }
 }
 
-/// Until these are all the members there are, each with tunnels to serve.
+/// Waits until exactly these nodes are members, and each owns groups.
 fn until_members(site: &Site, asked: u8, members: &[u8]) {
     site.until(&format!("{members:?} are the members"), || {
         let status = site.status(asked);

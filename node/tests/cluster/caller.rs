@@ -9,8 +9,8 @@ use holdfast_protocol::{Secret, Settings};
 
 use crate::site::SECRET;
 
-/// Of the tunnel with this id of the LAC's, 1 or 2; its subscribers are called by it and their call's number. It waits longer than
-/// any test for a node that is not there.
+/// Creates a LAC with the tunnel ID `tunnel`, 1 or 2. Its subscribers' user names are `tunnel << 8 | call`.
+/// It retransmits to an absent node for longer than any test runs.
 pub fn connect_lac(target: &str, tunnel: u16) -> ConnectedLac {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     let target = format!("{target}:1701").parse().expect("an address");

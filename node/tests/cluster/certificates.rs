@@ -1,4 +1,4 @@
-//! Certificates that end, and new ones under the same CA while the nodes run.
+//! Tests of certificate expiry, renewal and revocation while the nodes run.
 
 use std::fs;
 
@@ -29,7 +29,7 @@ fn a_certificate_that_ends_soon_is_named_and_renewed_without_a_restart() {
             .contains("node-2.pem expires within a day of")
     };
     assert!(warns());
-    // Connections that stand stay.
+    // Established connections stay up.
     assert!(!site.log(1).contains("lost the connection") && !site.log(2).contains("lost the connection"));
 
     let made = make(&["--replace"]);
@@ -51,7 +51,7 @@ fn a_member_that_is_not_known_yet_gets_a_certificate_that_the_others_take() {
     let _daemons = site.start_three();
     assert_eq!(member(&site.status(1), 3, "connected"), true);
 
-    // Another cluster's key signs nothing for this one.
+    // Another cluster's CA key cannot issue certificates for this cluster.
     let other = site.path("other").display().to_string();
     let init = site.holdfast(&["cluster", "init", &other, "--member", "1=127.0.0.1:1710"]);
     assert!(init.status.success(), "{}", text(&init.stderr));

@@ -1,4 +1,4 @@
-//! Orders of a RADIUS server at nodes that do not own the session (S-157, S-158, S-159).
+//! Tests of CoA and Disconnect requests at nodes that do not own the session (S-157, S-158, S-159).
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
@@ -15,10 +15,10 @@ use crate::data::{Line, l2tp};
 use crate::radius::{SECRET, START, STOP, Server};
 use crate::site::{POOL, Site, member, text};
 
-/// What the line's only subscriber is called.
+/// The user name of the only subscriber.
 const USER: &str = "257";
 
-/// Orders, and hears the answers.
+/// Sends CoA and Disconnect requests, and receives their replies.
 struct Client {
     socket: UdpSocket,
     next: u8,
@@ -33,7 +33,7 @@ impl Client {
         Self { socket, next: 0 }
     }
 
-    /// A request that was made so many seconds ago.
+    /// Builds a request whose Event-Timestamp is `age` seconds old.
     fn request(&mut self, code: Code, age: u64, secret: &str, fill: impl FnOnce(&mut Builder)) -> Vec<u8> {
         self.next += 1;
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
@@ -54,7 +54,7 @@ impl Client {
         self.socket.send_to(request, to).expect("sent");
     }
 
-    /// The answer to the last request: the first that comes, from the node that was asked.
+    /// Waits for the next reply, and asserts that it comes from `node` and answers the last request.
     fn answer(&self, site: &Site, line: &mut Line, node: u8) -> Vec<u8> {
         let mut buffer = [0; 4096];
         let mut answer = Vec::new();
@@ -90,7 +90,7 @@ impl Client {
     }
 }
 
-/// Three nodes with a RADIUS server, which may give them orders.
+/// Starts three nodes, and a RADIUS server whose address may send CoA requests.
 fn start(site: &Site) -> (Server, Vec<Process>) {
     let server = Server::start(&site.address(0));
     let radius = format!(
@@ -108,7 +108,8 @@ fn start(site: &Site) -> (Server, Vec<Process>) {
         site.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
     }
     let daemons = site.start_three().into();
-    // A second after its first start a cluster has raised the table's version; rows store requests and dates from then on.
+    // A new cluster raises its table version a second after it starts. Only then do rows store requests and
+    // expiry dates.
     site.until("the table remembers orders", || {
         let version = |node| site.status(node)["table_version"].as_u64();
         (1..=3).all(|node| version(node) >= Some(EXPIRY_FROM.into()))
@@ -116,7 +117,7 @@ fn start(site: &Site) -> (Server, Vec<Process>) {
     (server, daemons)
 }
 
-// Long, since it is one conversation: what a request does depends on those before it.
+// This test is long because the effect of each request depends on the earlier ones.
 #[test]
 fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
     let site = Site::new();
@@ -135,7 +136,7 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
         !server.heard(START).is_empty()
     });
 
-    // The node that the line was dialled at owns it; the others have all rows.
+    // Node 1 owns the session, but the other nodes have all rows.
     let done = client.ask(&site, &mut line, 2, Code::COA_REQUEST, change("silver"));
     assert_eq!(done, (Code::COA_ACK, None), "{}", site.logs());
 
@@ -150,7 +151,7 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
     let refused = client.ask(&site, &mut line, 3, Code::DISCONNECT_REQUEST, nobody);
     assert_eq!(refused, (Code::DISCONNECT_NAK, Some(503)));
 
-    // What must be dropped is not answered: the next answer is another request's. S-157
+    // S-157: outdated and forged requests get no reply, so the next reply belongs to the third request.
     let old = client.request(Code::COA_REQUEST, 600, SECRET, change("bronze"));
     client.send(&site, 2, &old);
     let forged = client.request(Code::COA_REQUEST, 0, "another-secret", change("bronze"));
@@ -160,16 +161,18 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
     let answer = client.answer(&site, &mut line, 2);
     let again = client.ask(&site, &mut line, 2, Code::COA_REQUEST, change("silver"));
     assert_eq!((answer[0], again.0), (Code::COA_ACK.0, Code::COA_ACK));
-    // Carried out again it would make the class gold.
+    // If this replay were executed, it would set the Class to gold.
     client.next = gold[1];
     client.send(&site, 2, &gold);
     assert_eq!(client.answer(&site, &mut line, 2), answer);
-    // Nodes that have not heard it know it by the session's row: the owner, and one that is not.
+    // Nodes that have not seen the request detect the replay from the session's row, whether or not they own
+    // it.
     for node in [1, 3] {
         client.send(&site, node, &gold);
         assert_eq!(client.answer(&site, &mut line, node)[0], Code::COA_ACK.0);
     }
-    // It was made before the session began, so it cannot mean that one; with the session's own name it does.
+    // A request that is older than the session does not match it by user name. It would match by
+    // Acct-Session-Id.
     let earlier = client.request(Code::DISCONNECT_REQUEST, 200, SECRET, |b| {
         b.text(attribute::USER_NAME, USER);
     });
@@ -198,7 +201,7 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
     assert_eq!(gone, (Code::DISCONNECT_NAK, Some(503)));
 }
 
-/// Has the line's session ended at a node that does not own it.
+/// Disconnects the session through a node that does not own it.
 type Order = fn(&Site, &mut Line);
 
 fn end_by_server(site: &Site, line: &mut Line) {
@@ -215,7 +218,7 @@ fn end_by_operator(site: &Site, _: &mut Line) {
     assert!(done.status.success(), "{}", text(&done.stderr));
 }
 
-/// The subscriber hears nothing of the end, which therefore takes its time, and the owner dies in the middle of it.
+/// The subscriber ignores the termination, which therefore takes time, and the owner is killed meanwhile.
 #[test]
 fn an_end_that_was_acknowledged_comes_though_the_owner_dies() {
     let site = Site::new();

@@ -1,4 +1,5 @@
-//! Two logins that are assigned the same address or overlapping prefixes. The RADIUS server assigns what the user name lists.
+//! Tests of two logins that get the same address or overlapping prefixes. The mock RADIUS server assigns the
+//! addresses that the user name lists.
 
 use holdfast_host::process::Process;
 use holdfast_lab::caller::Call;
@@ -19,7 +20,7 @@ struct Bed {
     site: Site,
 }
 
-/// The index of a LAC, and a call of it.
+/// The index of a LAC, and the ID of one of its calls.
 type Line = (usize, SessionId);
 
 impl Bed {
@@ -100,7 +101,7 @@ impl Bed {
         (1..=3).map(|node| self.site.counter(node, name)).sum()
     }
 
-    /// The table has refused nothing, so no login was repeated.
+    /// Asserts that the table has rejected no address, so that no login was repeated.
     fn assert_decided_at_once(&self) {
         assert_eq!(
             self.counted("auth_address_refused_total"),
@@ -143,7 +144,7 @@ fn a_name_in_another_letter_case_is_the_same_user() {
         let new = bed.dial(0, other);
         assert!(bed.is_up(new), "{other}");
         bed.until_over(stale);
-        // What it leaves behind rests under the other spelling.
+        // The address now goes into hold-down under the other spelling.
         bed.lacs[0].hang_up(new.1.get());
         let again = bed.dial(0, one);
         assert!(bed.is_up(again), "{one}");

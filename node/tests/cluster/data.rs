@@ -1,7 +1,8 @@
-//! A subscriber's data and echoes, sent to every node of a cluster, as a router that knows nothing of owners does.
+//! Tests that send a subscriber's data and LCP echoes to every node, as an ECMP router does regardless of
+//! ownership.
 //!
-//! The nodes have no TUN interfaces and so answer pings to their own address inside the session themselves: each answer is a
-//! packet for the subscriber that enters the cluster at the node which was pinged.
+//! The nodes have no TUN interfaces, so they answer pings to the gateway address themselves. Each reply is a
+//! downstream packet that enters the cluster at the node that got the ping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, UdpSocket};
@@ -17,30 +18,31 @@ use crate::site::{Site, member};
 
 /// The first address of the pool.
 const GATEWAY: [u8; 4] = [100, 64, 0, 1];
-/// What the LAC's only call has as its number, and its subscriber as name and magic number.
+/// The serial number of the LAC's only call. It is also the subscriber's user name and magic number.
 const SUBSCRIBER: u32 = 1 << 8 | 1;
-/// Pings that every node must have brought an answer to.
+/// The number of ping replies that each node must deliver.
 const PINGS: usize = 50;
 
 const IPV4: [u8; 4] = [0xff, 3, 0, 0x21];
 const LCP: [u8; 4] = [0xff, 3, 0xc0, 0x21];
 
-/// A LAC with one call, on a socket.
+/// A LAC with one call, whose subscriber sends pings.
 pub struct Line {
     socket: UdpSocket,
     lac: ScriptedLac,
     began: Instant,
-    /// The node that hears the LAC's control messages and the subscriber's PPP.
+    /// The node that receives the LAC's control messages and the subscriber's PPP.
     pub node: SocketAddr,
-    /// Another one that hears the subscriber's PPP: routers may split a tunnel.
+    /// If set, the node that receives the subscriber's PPP instead, because routers may split a tunnel's
+    /// packets.
     ppp_node: Option<SocketAddr>,
-    /// The subscriber repeats nothing.
+    /// Disables the subscriber's retransmissions.
     says_once: bool,
-    /// The subscriber neither hears PPP nor is heard.
+    /// Drops the subscriber's PPP control frames in both directions.
     pub deaf: bool,
-    /// Of data messages from the subscriber, where the LAC requires sequencing.
+    /// The next Ns for upstream data messages, if the LAC requires sequencing.
     next_ns: u16,
-    /// Ns of the data messages to the subscriber, each with how often it came.
+    /// How often each Ns was received in downstream data messages.
     numbers: BTreeMap<u16, u32>,
     /// ICMP sequence numbers of pings that were answered.
     answered: BTreeSet<u16>,
@@ -50,7 +52,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// Dials at a node, until the subscriber is online.
+    /// Places a call at a node, and waits until the subscriber is online.
     pub fn dial(site: &Site, node: u8, sequencing: bool) -> Self {
         let mut line = Self::new(site, node, sequencing);
         line.until_online(site);
@@ -109,7 +111,7 @@ impl Line {
 
     pub fn turn(&mut self) {
         let mut buffer = [0; 2048];
-        // Also a timeout, or ICMP's word on a node that was killed.
+        // An error is a timeout, or an ICMP error from a killed node.
         if let Ok((length, _)) = self.socket.recv_from(&mut buffer) {
             self.receive(&buffer[..length]);
         }
@@ -164,7 +166,7 @@ impl Line {
         }
     }
 
-    /// To a node that was killed nothing can be sent.
+    /// Sends a datagram and ignores errors, because the node may have been killed.
     fn send(&self, node: SocketAddr, datagram: &[u8]) {
         let _ = self.socket.send_to(datagram, node);
     }
@@ -185,7 +187,7 @@ impl Line {
         self.send(node, &datagram);
     }
 
-    /// Pings the node, by way of itself; the number of the ping.
+    /// Sends a ping to the gateway through `node`, and returns its sequence number.
     fn ping(&mut self, node: SocketAddr) -> u16 {
         let address = self.lac.first().client.address().octets();
         self.next_ping += 1;
@@ -203,14 +205,13 @@ impl Line {
         self.lac.first().over
     }
 
-    /// Hangs up.
     pub fn hang_up(&mut self) {
         let session = *self.lac.line.calls.keys().next().expect("a call");
         let now = self.began.elapsed();
         self.lac.hang_up(now, session);
     }
 
-    /// Until the LNS has acknowledged all that the LAC has said.
+    /// Waits until the LNS has acknowledged all control messages of the LAC.
     pub fn until_quiet(&mut self, site: &Site) {
         site.until("the LNS has heard all", || {
             self.turn();
@@ -219,7 +220,8 @@ impl Line {
         });
     }
 
-    /// Pings by way of all these nodes until each ping that was sent is answered. How many that are in all.
+    /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
+    /// pings so far.
     pub fn ping_evenly(&mut self, site: &Site, nodes: &[u8]) -> u32 {
         self.ping_all(site, nodes);
         site.until("all pings are answered", || {
@@ -229,7 +231,7 @@ impl Line {
         u32::from(self.next_ping)
     }
 
-    /// Pings by way of all these nodes in turn until each has brought [`PINGS`] answers since.
+    /// Pings through these nodes in turn until each has delivered [`PINGS`] more replies.
     fn ping_all(&mut self, site: &Site, nodes: &[u8]) {
         let mut sent: BTreeMap<u8, BTreeSet<u16>> =
             nodes.iter().map(|node| (*node, BTreeSet::new())).collect();
@@ -247,7 +249,7 @@ impl Line {
         });
     }
 
-    /// No data message of all that came had the number of another one.
+    /// Asserts that at least `at_least` data messages have arrived, each with a different Ns.
     pub fn check_numbers(&self, at_least: usize) {
         let twice: Vec<_> = self.numbers.iter().filter(|(_, count)| **count > 1).collect();
         assert!(twice.is_empty(), "Ns that were given twice: {twice:?}");
@@ -291,7 +293,7 @@ fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_send
     assert!(line.numbers.keys().any(|ns| *ns >= 4096), "a later owner's block");
 }
 
-/// Two of three stand still, so nobody takes over, and the one that is left can ask nobody.
+/// Two of the three nodes are suspended, so there is no failover, and the third node must answer on its own.
 #[test]
 fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
     let site = Site::new();
@@ -302,7 +304,7 @@ fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
         daemons[stopped - 1].signal(Signal::SIGSTOP).unwrap();
     }
     let (mut id, node) = (0_u8, l2tp(&site, 2));
-    // More than were under way when the owner stopped.
+    // Wait for more replies than could have been in flight when the owner stopped.
     site.until("echoes are answered", || {
         id = id.wrapping_add(1);
         let echo = [&LCP[..], &[9, id, 0, 8], &SUBSCRIBER.to_be_bytes()].concat();
@@ -312,7 +314,8 @@ fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
     });
 }
 
-/// Right behind the ICCN, whose acceptance takes a commit, and perhaps at a node that has yet to hear of the call.
+/// The first frames directly follow the ICCN, whose acceptance takes a commit, and may reach a node that does
+/// not have the call yet.
 #[test]
 fn s_91_a_subscriber_who_says_everything_once_comes_online_wherever_it_arrives() {
     let site = Site::new();

@@ -1,4 +1,4 @@
-//! Members whose configurations differ: what is reported, and what becomes of accounting records.
+//! Tests of members with different configurations: the warnings, and the delivery of accounting records.
 
 use nix::sys::signal::Signal;
 

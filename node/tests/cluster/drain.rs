@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::caller::connect_lac;
 use crate::site::{CALLS, Site, member, others, text};
 
-/// A machine that is too busy to let PPP finish within three seconds gets another chance so often.
+/// How often the test is repeated on a machine that is too busy to finish PPP within three seconds.
 const ATTEMPTS: usize = 10;
 
 /// A LAC whose tunnel belongs to a node, with a subscriber who is online.
@@ -31,7 +31,7 @@ fn until_up(caller: &mut ConnectedLac, call: SessionId) {
     });
 }
 
-/// A call whose PPP has begun, and whose subscriber then falls silent.
+/// Places a call whose subscriber stops responding once PPP has begun.
 fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
     let call = caller.place_call(call);
     caller.silent = Some(call);
@@ -41,7 +41,7 @@ fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
     call
 }
 
-/// Orders a drain of a node.
+/// Starts `holdfast cluster drain` for `node` on the node `asked`.
 fn drain(site: &Site, asked: u8, node: u8) -> Child {
     let (file, node) = (format!("{asked}.toml"), node.to_string());
     let mut command = site.command(&["cluster", "drain", &node, "--json", "--config", &file]);
@@ -52,7 +52,7 @@ fn drain(site: &Site, asked: u8, node: u8) -> Child {
         .expect("started")
 }
 
-/// The order is carried out; gives how the cluster is then.
+/// Waits for the command, asserts that it succeeds, and returns the cluster status that it prints.
 fn succeeds(site: &Site, order: Child) -> Value {
     let output = order.wait_with_output().expect("our child");
     assert!(
@@ -64,7 +64,7 @@ fn succeeds(site: &Site, order: Child) -> Value {
     serde_json::from_slice(&output.stdout).expect("a status")
 }
 
-/// Until the node that is drained has given away what nothing is under way in.
+/// Waits until the draining node has handed over all groups without work in progress.
 fn until_rest_has_gone(site: &Site, caller: &mut ConnectedLac, node: u8) {
     caller.until("the other groups have gone", |_| {
         let groups = member(&site.status(node), node, "groups").as_u64();
@@ -87,7 +87,7 @@ fn ppp_that_is_under_way_finishes_at_the_node_that_is_drained() {
         succeeds(&site, drain);
         assert_eq!(member(&site.status(1), 1, "groups"), 0);
         if site.counter(1, "groups_cut_total") > 0 {
-            // Its three seconds were over before we got so far.
+            // The handover's three-second limit expired before PPP could finish.
             continue;
         }
         assert_eq!(site.counter(1, "sessions_opened_total"), opened + 1);
@@ -103,7 +103,7 @@ fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
     let site = Site::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);
-    // The routers have heard that node 1 withdraws.
+    // Act as if node 1 had withdrawn its routes.
     caller.send_to(&site.address(2));
     let stopping = daemons.remove(0);
     let mut placed = 2..=CALLS;
@@ -148,14 +148,14 @@ fn all_that_are_stopped_at_once_wait_for_nobody_and_come_back_with_everything() 
 fn drains_at_the_same_time_are_both_carried_out() {
     let site = Site::new();
     let _daemons = site.start_three();
-    // The same node three times: whoever comes second sees it done by the first.
+    // Drain the same node three times. The later commands find the work already done.
     for order in [2, 3, 1].map(|asked| drain(&site, asked, 1)) {
         succeeds(&site, order);
     }
     assert_eq!(member(&site.status(2), 1, "groups"), 0);
     site.until_whole(2, &[1, 2, 3]);
 
-    // Both others: each may get what the other one gives away, and says so.
+    // Drain both other nodes. Each may receive the other's groups, and then warns about that.
     for (node, order) in [2, 3].map(|node| (node, drain(&site, node, node))) {
         let status = succeeds(&site, order);
         let groups = member(&status, node, "groups").as_u64();
@@ -199,12 +199,13 @@ fn a_leader_that_dies_during_a_drain_does_not_end_it() {
     caller.silent = None;
     succeeds(&site, order);
     until_up(&mut caller, call);
-    // What the dead leader had goes to both.
+    // The dead leader's groups go to both remaining nodes.
     site.until_whole(asked, &[drained, asked]);
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
-/// Its tunnel is born again within a second of the takeover, in which frames of the former owner are waited for.
+/// The tunnel is restored within the second after the handover in which the new owner waits for frames from
+/// the former owner.
 #[test]
 fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     let site = Site::new();
@@ -217,7 +218,8 @@ fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     let first = begin_call(&mut caller, 2);
     let drain = drain(&site, 2, 1);
     until_rest_has_gone(&site, &mut caller, 1);
-    // It is kept waiting, and answered by the next owner; the one that all wait for may finish.
+    // This call is held, and the next owner answers it. The first call, which delays the handover, may now
+    // finish.
     let second = caller.place_call(1);
     caller.silent = Some(second);
     caller.until("the node has begun PPP", |caller| {
@@ -225,7 +227,7 @@ fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     });
     [2, 3].iter().for_each(|node| site.forget_address(*node, address));
     caller.silent = None;
-    // The earlier subscriber answers, or he would have to give way.
+    // The earlier subscriber must keep responding, or its session would be replaced.
     caller.until("the second subscriber is up", |caller| {
         earlier.turn();
         caller.lac.call(second).client.is_up()

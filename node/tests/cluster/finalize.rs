@@ -1,4 +1,5 @@
-//! The finalization of an upgrade. The library stands in for the previous release; `chaos upgrade` runs its real binary.
+//! Tests of the finalization of an upgrade. The library simulates the previous release; `chaos upgrade` runs
+//! its real binary.
 
 use std::fs;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Sessions that are passed on to another LNS: here a node that stands alone, at the address of node 4.
+//! Tests of tunnel switching. The next LNS is a standalone node at the address of node 4.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -18,11 +18,11 @@ use crate::site::{POOL, SECRET, Site, stop_all, text};
 pub mod mocks;
 pub mod peers;
 
-/// Of the other LNS.
+/// The address pool of the next LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";
 const BETWEEN: &str = "between two LNSs";
 
-/// An LNS that knows nothing of the cluster.
+/// Starts the next LNS, which is not a member of the cluster.
 fn start_next(site: &Site, pool: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
@@ -42,7 +42,7 @@ fn start_next(site: &Site, pool: &str) -> Process {
     daemon
 }
 
-/// The first endpoint is nobody.
+/// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
 fn forward(site: &Site, whose: &str) -> String {
     format!(
         "[[forward]]\nname = \"shops\"\n{whose}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nhost_name = \"wholesale\"\n",
@@ -93,7 +93,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
                 .is_some_and(|number| number.starts_with("030"))
         );
     }
-    // One is ended by the other LNS: the LAC hears it in that one's words.
+    // The next LNS ends one session, and the LAC receives its result code.
     let gone = rows[0]["user"].as_str().expect("a name").to_owned();
     let ended = site.holdfast(&["disconnect", "--user", &gone, "--config", "4.toml"]);
     assert!(ended.status.success(), "{}", text(&ended.stderr));
@@ -105,7 +105,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
         matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)),
         "{end:?}"
     );
-    // The others hang up, and the other LNS hears of that.
+    // The other subscribers hang up, which clears their calls at the next LNS.
     for call in 1..=3 {
         caller.hang_up(call);
     }
@@ -116,7 +116,8 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     stop_all(cluster, Signal::SIGTERM);
 }
 
-/// Who belongs to another LNS by his name: this one asks him who he is, and the other one goes on from there.
+/// When the user name selects the next LNS, this LNS asks for the credentials, and the next LNS continues
+/// from there.
 #[test]
 fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
     let site = Site::new();
@@ -146,7 +147,7 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
             text(&output.stdout) + &text(&output.stderr),
         )
     };
-    // Each of them pings the other LNS's own address in his session.
+    // Each subscriber pings the gateway address of the next LNS.
     let by_radius = format!("{}@next.example", site.address(4));
     for user in ["ada@shop.example", by_radius.as_str()] {
         let (is_up, said) = call(user);
@@ -156,7 +157,7 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
             site.logs()
         );
     }
-    // Both are accounted for here, too.
+    // The switching cluster sends accounting records for both sessions.
     site.until("Start and Stop of each, with what he has moved", || {
         let stops = server.heard(STOP);
         let has_moved =
@@ -171,7 +172,7 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
         is_up && said.contains("100.64.0."),
         "who belongs here stays here: {said}"
     );
-    // The other LNS judges, and its word comes back.
+    // The next LNS rejects an unknown user, and the rejection reaches the caller.
     let (is_up, said) = call("nobody@shop.example");
     assert!(!is_up, "{said}");
     let loops = format!("{}@next.example", site.address(1));
@@ -184,7 +185,7 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
     stop_all(cluster, Signal::SIGTERM);
 }
 
-/// The other LNS sends to node 2, whichever node has dialled it: as a router does that knows nothing of owners.
+/// The next LNS sends to node 2 whichever node has dialled it, as can happen behind an ECMP router.
 #[test]
 fn s_216_a_lac_that_demands_numbers_has_them_in_a_session_that_is_passed_on() {
     let site = Site::new();

@@ -35,7 +35,7 @@ pub fn trigger(site: &Site, nodes: &[u8]) -> ConnectedLac {
     caller
 }
 
-/// `more` belongs to `[cluster]`.
+/// Creates a cluster with HTTP listeners. `more` is appended to `[cluster]`.
 fn site_with_http(more: &str) -> Site {
     let site = Site::new();
     for node in 1..=3 {
@@ -116,7 +116,7 @@ fn check_reports(site: &Site, node: u8) -> String {
     position
 }
 
-/// The node says why it cannot start, and exits.
+/// Checks that node 1 reports why it cannot start, and exits.
 fn check_failed_start(site: &Site, place: &str, position: &str) {
     let daemon = start_faulty(site, 1, place);
     site.until("the metric is set", || {

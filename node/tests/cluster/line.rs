@@ -1,11 +1,11 @@
-//! A LAC with one subscriber, which speaks to whichever node it is led to, as behind an anycast address.
+//! A test LAC with one subscriber, which can be redirected to any node as if behind an anycast address.
 
 use holdfast_lab::caller::ConnectedLac;
 
 use crate::caller::connect_lac;
 use crate::site::Site;
 
-/// See the module.
+/// A LAC with one tunnel and one call.
 pub struct Line(ConnectedLac);
 
 impl Line {
@@ -17,19 +17,20 @@ impl Line {
         Self(caller)
     }
 
-    /// The routers send what comes from it to another node now.
+    /// Sends all further packets to `node`, as after a routing change.
     pub fn lead_to(&mut self, site: &Site, node: u8) {
         self.0.send_to(&site.address(node));
     }
 
-    /// Until its subscriber's interface is up.
+    /// Waits until the subscriber's interface is up.
     pub fn until_up(&mut self) {
         self.0.until("the subscriber is up", |caller| {
             caller.lac.line.calls.values().any(|call| call.client.is_up())
         });
     }
 
-    /// Until an LNS has acknowledged what the LAC says from now on; the session has stayed up meanwhile.
+    /// Waits until a node has acknowledged a new control message of the LAC, and asserts that the session is
+    /// still up.
     pub fn until_answered(&mut self) {
         let said = self.0.lac.line.connection.progress().queued;
         self.0.until("an LNS answers the LAC", |caller| {

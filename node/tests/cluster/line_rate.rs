@@ -18,7 +18,7 @@ pub fn session(site: &Site, node: u8) -> SessionInfo {
     sessions.into_iter().next().unwrap_or_default()
 }
 
-/// Full-size packets have 50 bytes of overhead.
+/// Waits until the rate limits match `on_line`, less 50 bytes of overhead per full-size packet.
 fn until_rates(caller: &mut ConnectedLac, site: &Site, node: u8, on_line: Speeds) {
     let expected = [on_line.tx, on_line.rx].map(|rate| rate * 1_492 / 1_542);
     caller.until("the rate limits follow the line", |_| {
@@ -41,7 +41,7 @@ fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let call = caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
-    // The LAC's ICCN says 100 Mbit/s.
+    // The LAC's ICCN reports 100 Mbit/s.
     until_rates(
         &mut caller,
         &site,

@@ -1,4 +1,5 @@
-//! `[login]` across members: one session per user, default pools, and the name that RADIUS is asked about.
+//! Tests of `[login]` in a cluster: one session per user, default pools, and the user name in
+//! Access-Requests.
 
 mod billing;
 

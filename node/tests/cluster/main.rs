@@ -1,6 +1,7 @@
-//! Three or four processes as a cluster on loopback, steered by the program's own subcommands.
+//! Cluster tests: three or four daemons on loopback, controlled through `holdfast` subcommands.
 //!
-//! Without TUN interfaces, so that it needs no privileges. Nothing here depends on how long something takes.
+//! The daemons have no TUN interfaces, so the tests need no privileges. No test depends on how long a step
+//! takes.
 
 mod accounting;
 mod addresses;

@@ -1,4 +1,5 @@
-//! What operators get wrong with data folders: the node that is wrong ends and says so, and the others do not notice.
+//! Tests of nodes that start with the wrong data directory: the node exits with an explanation, and the other
+//! members are unaffected.
 
 use std::fs;
 
@@ -7,13 +8,13 @@ use nix::sys::signal::Signal;
 
 use crate::site::{POOL, Site};
 
-/// Starts node 3, which must end; what it says then.
+/// Starts node 3, asserts that it exits with an error, and returns its log.
 fn refused(site: &Site) -> String {
     assert_eq!(site.start(3).end(), Some(1), "{}", site.logs());
     site.log(3)
 }
 
-/// Three nodes that have run, the third of which is stopped.
+/// Starts three nodes, and then stops the third.
 fn without_the_third(site: &Site) -> Vec<Process> {
     let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
@@ -109,7 +110,8 @@ fn a_folder_of_another_cluster_is_refused() {
     site.until_whole(1, &[1, 2]);
 }
 
-/// The leader of a new term knows nothing of what the lost disk had acknowledged; the table does.
+/// A new leader has no record of what the lost disk had acknowledged, but the table records that the node has
+/// run.
 #[test]
 fn a_lost_disk_is_found_out_after_a_new_election_and_at_each_start() {
     let site = Site::new();

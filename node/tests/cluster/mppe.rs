@@ -76,7 +76,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
         ping(&mut caller);
         caller.turn();
     }
-    // One commit may have been under way.
+    // One commit may have been in flight.
     assert!(
         ping(&mut caller) - before <= 2 * BLOCK + 16,
         "more keys were used than can be reserved"

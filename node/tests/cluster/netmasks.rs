@@ -1,4 +1,5 @@
-//! A Framed-IP-Netmask that covers other subscribers. The RADIUS server assigns what the user name lists.
+//! Tests of a Framed-IP-Netmask that covers other subscribers. The mock RADIUS server assigns the addresses
+//! that the user name lists.
 
 use holdfast::api::{SessionInfo, StatusReport};
 use holdfast::call::echo_request;
@@ -73,7 +74,7 @@ impl<'a> Bed<'a> {
         call
     }
 
-    /// A neighbour comes and goes.
+    /// Makes the network shared: a second user in it logs in and hangs up.
     fn share(&mut self) {
         let bob = self.dial(BOB, &[]);
         assert!(

@@ -1,4 +1,4 @@
-//! Orders at whichever node, and what a node says of itself that was removed.
+//! Tests of `cluster add`, `remove` and `status` on any node, and of the warnings of a removed node.
 
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
@@ -14,7 +14,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
         panic!("three nodes")
     };
     let id = removed.to_string();
-    // Asked of a node that does not lead.
+    // Run the command on a follower.
     let done = site.cluster(asked, &["remove", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
     let again = site.cluster(asked, &["remove", &id]);
@@ -31,7 +31,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
     assert!(text(&status.stdout).contains(says), "{status:?}");
     site.until("its log says so", || site.log(removed).contains(says));
 
-    // It comes back as it is.
+    // The node rejoins without a restart.
     let done = site.cluster(asked, &["add", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
     site.until("it knows that too", || {
@@ -39,7 +39,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
         member(&status, removed, "membership") == "voter" && !status["warnings"].to_string().contains(says)
     });
 
-    // Removed while it does not run.
+    // Remove the node while it is stopped.
     daemons.remove(usize::from(removed) - 1).stop(Signal::SIGTERM);
     site.until_ordered(asked, &["remove", &id]);
     let _third = site.start(removed);

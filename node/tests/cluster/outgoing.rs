@@ -1,4 +1,4 @@
-//! A site that the cluster calls through a tunnel which a LAC has opened.
+//! Tests of outgoing calls (OCRQ) to a site, through a tunnel that a LAC has opened.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::site::{POOL, SECRET, Site, others, stop_all};
 
 const SITE: &str = "[[site]]\nname = \"shop\"\nlac = \"any\"\ncall_number = \"0800\"\nuser = \"us\"\npassword = \"pw\"\nipv6 = false\n";
 
-/// A LAC that dials for its LNS, with a PPP server at the number.
+/// A LAC that accepts outgoing calls, with a PPP server behind the called number.
 struct DiallingLac {
     socket: UdpSocket,
     target: String,
     connection: Connection,
-    /// The result code with which it clears calls after the OCRP; `None`: the number answers.
+    /// The result code with which the LAC clears calls after the OCRP. With `None`, calls are connected.
     failure: Option<u16>,
     numbers: Vec<Vec<u8>>,
-    /// With the LNS's session ID.
+    /// The LNS's session ID and the PPP link of the current call.
     call: Option<(SessionId, Link)>,
     started: Instant,
 }

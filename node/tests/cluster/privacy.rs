@@ -1,4 +1,4 @@
-//! What the data directories hold about a subscriber: from a new node's first call until `forget`.
+//! Tests of the personal data in the data directories, from a new node's first call until `holdfast forget`.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::caller::connect_lac;
 use crate::site::{POOL, Site, text};
 
-/// Latin-1, so not UTF-8, and how an operator types it.
+/// A Latin-1 name that is not valid UTF-8. [`TYPED`] is how an operator enters it.
 const NAME: &[u8] = b"j\xfcrgen@isp.example";
 const TYPED: &str = r"j\x{fc}rgen@isp.example";
 

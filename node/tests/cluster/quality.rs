@@ -1,4 +1,5 @@
-//! The loss and latency of lines: who measures them, what the commands say, and what survives.
+//! Tests of line loss and latency measurements: which node sends the probes, what the commands show, and what
+//! survives a failure.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +17,7 @@ use crate::site::{POOL, Site, others, text};
 const ECHO_REQUEST: [u8; 5] = [0xff, 3, 0xc0, 0x21, 9];
 const DELAY: Duration = Duration::from_millis(150);
 
-/// By call: the nodes from which its probes came, in order.
+/// For each call, the nodes that sent its probes, in order.
 type Probes = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
 
 /// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each probe. The
@@ -48,7 +49,7 @@ fn place(caller: &mut ConnectedLac, call: u16) {
     caller.until("the call is online", |caller| caller.lac.call(id).client.is_up());
 }
 
-/// Serves the line until a call has had so many more probes from a node.
+/// Runs the LAC until a call has received `more` further probes from a node.
 fn probed_by(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8), more: usize) {
     let count = || {
         probes
@@ -61,7 +62,7 @@ fn probed_by(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8)
     caller.until("the node probes the line", |_| count() >= enough);
 }
 
-/// Runs a command while the line is served, so that its replies are not delayed.
+/// Runs a command while the LAC keeps running, so that echo replies are not delayed.
 fn ask(site: &Site, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
     let file = format!("{node}.toml");
     let args: Vec<&str> = command.split(' ').chain(["--config", &file]).collect();
@@ -145,7 +146,8 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
         );
     }
 
-    // The routers choose another node. Until it probes, it passes the replies to the node that does.
+    // The routers choose another node. Until that node takes over the probing, it relays the replies to the
+    // probing node.
     caller.send_to(&site.address(1));
     probed_by(&mut caller, &probes, (4, 1), 6);
     let (info, before, shortest) = session(&site, &mut caller, 3, 260);
@@ -202,7 +204,7 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
     let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 2, cpe);
-    // Every member has had replies, so none takes the silence for a CPE that ignores echoes.
+    // Every member gets replies first, so that none concludes later that the CPE ignores echoes.
     for node in [1, 3, 2] {
         caller.send_to(&site.address(node));
         probed_by(&mut caller, &probes, (1, node), 4);
@@ -221,7 +223,8 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
     assert!(measured > 0 && lost == 0, "{lost} of {measured}");
 }
 
-/// Dials so that the line's packets arrive at another node than its owner. Returns both.
+/// Places a call whose packets arrive at a node that is not its owner. The last two results are the owner and
+/// that node.
 fn dial_beside_owner(site: &Site, sequencing: bool) -> (ConnectedLac, Probes, u8, u8) {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.lac.line.sequencing = sequencing;

@@ -1,4 +1,5 @@
-//! A RADIUS server on a thread: it lets everybody in whose name does not begin with `suspended`, and writes down what accounting tells it.
+//! A mock RADIUS server that accepts every user whose name does not begin with `suspended`, and records all
+//! accounting requests.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -12,7 +13,7 @@ use holdfast::aaa::radius::{Builder, Packet, verify_request};
 
 pub const SECRET: &str = "radius-secret";
 
-/// Of the tunnel to an LNS that the server names.
+/// The Tunnel-Password for switched sessions.
 pub const NEXT_SECRET: &[u8] = b"between two LNSs";
 
 /// Acct-Status-Type.
@@ -28,7 +29,7 @@ pub struct Heard {
     pub status: u32,
     /// Acct-Session-Id.
     pub name: Vec<u8>,
-    /// All attributes, as they came.
+    /// All attributes, in the order received.
     pub attributes: Vec<(u8, Vec<u8>)>,
 }
 
@@ -62,12 +63,12 @@ struct Shared {
     heard: Mutex<Vec<Heard>>,
     /// The user names of Access-Requests.
     asked: Mutex<Vec<Vec<u8>>>,
-    /// It hears accounting, and says nothing.
+    /// If set, accounting requests are recorded but not answered.
     silent: AtomicBool,
     ends: AtomicBool,
 }
 
-/// See the module.
+/// The mock server, with one thread for authentication and one for accounting.
 pub struct Server {
     pub access: SocketAddr,
     pub accounting: SocketAddr,
@@ -101,14 +102,14 @@ impl Server {
         self.shared.silent.store(silent, SeqCst);
     }
 
-    /// The user names that it was asked about, without repetitions.
+    /// Returns the user names of the Access-Requests, without consecutive duplicates.
     pub fn asked(&self) -> Vec<Vec<u8>> {
         let mut names = self.shared.asked.lock().expect("nothing panics with it").clone();
         names.dedup();
         names
     }
 
-    /// What accounting has told of sessions, repetitions included.
+    /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
     pub fn heard(&self, status: u32) -> Vec<Heard> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
         heard
@@ -118,7 +119,7 @@ impl Server {
             .collect()
     }
 
-    /// The kinds of what it was told, without repetitions that came one after the other.
+    /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
     pub fn order(&self) -> Vec<u32> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
         let mut order: Vec<u32> = heard.iter().map(|heard| heard.status).collect();
@@ -164,7 +165,7 @@ fn serve(socket: &UdpSocket, shared: &Shared) {
             _ => Builder::new(Code::ACCESS_ACCEPT, packet.id()),
         };
         let octets = { reply }.finish_reply(SECRET.as_bytes(), &packet.authenticator());
-        // Nobody may be there any more.
+        // The node may have exited.
         let _ = socket.send_to(&octets.expect("it fits"), from);
     }
 }
@@ -188,7 +189,7 @@ fn judge(request: &Packet) -> Builder {
         .octets(attribute::CLASS, b"gold")
         .u32(attribute::ACCT_INTERIM_INTERVAL, 60);
     if let Some(endpoint) = user.strip_suffix(b"@next.example") {
-        // His name says where he is served.
+        // The user name begins with the address of the next LNS.
         let authenticator = request.authenticator();
         let password = hide_tunnel_password(NEXT_SECRET, [7, 7], SECRET.as_bytes(), &authenticator);
         reply
@@ -197,7 +198,7 @@ fn judge(request: &Packet) -> Builder {
             .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, 1, b"wholesale")
             .tagged_octets(attribute::TUNNEL_PASSWORD, 1, &password.expect("short"));
     }
-    // `ada+192.0.2.9+2001:db8::/56` is assigned these; a /64 is the link prefix.
+    // A name like `ada+192.0.2.9+2001:db8::/56` lists the addresses to assign. A /64 is the link prefix.
     for part in String::from_utf8_lossy(user).split('+').skip(1) {
         if let Ok(address) = part.parse::<std::net::Ipv4Addr>() {
             reply.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());

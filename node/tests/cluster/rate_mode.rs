@@ -9,13 +9,13 @@ use crate::caller::connect_lac;
 use crate::line_rate::session;
 use crate::site::Site;
 
-/// 10 ms at this rate are less than one ping, and 250 ms are ten.
+/// At this rate, a burst of 10 ms is less than one ping, and a burst of 250 ms is ten pings.
 const POLICY: &str = "[[policy]]\nname = 'fibre'\nrate_up = '400k'\n";
 const PINGS: u64 = 8;
 /// Longer than either burst.
 const REFILL: Duration = Duration::from_millis(300);
 
-/// Sends groups of pings until the session has dropped none of a group, or some.
+/// Sends bursts of pings until one has drops or, if `are_dropped` is false, has none.
 fn ping_until(caller: &mut ConnectedLac, site: &Site, are_dropped: bool) {
     let mut before: Option<(u64, u64)> = None;
     caller.until("the burst is that of the rate mode", |caller| {

@@ -1,4 +1,4 @@
-//! The quorum is gone for good: one node goes on by itself.
+//! Tests of `holdfast cluster recover`: one node continues after the quorum is permanently lost.
 
 mod pair;
 mod repair;
@@ -23,7 +23,7 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
     let mut daemons: Vec<Process> = site.start_three().into();
     let survivor = others(site.leader(1))[0];
     let lost = others(survivor);
-    // One session that the survivor owns, one that a lost node does.
+    // The survivor owns one session, and a node that will be lost owns the other.
     let mut own = Line::dial(&site, survivor, 1);
     own.until_up();
     let mut theirs = Line::dial(&site, lost[0], 2);
@@ -110,7 +110,7 @@ fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
             .contains("has data from before the cluster was recovered")
     );
 
-    // The old majority among themselves, and then the recovered node comes.
+    // This time the old majority forms a quorum before the recovered node starts.
     first.stop(Signal::SIGTERM);
     let old = [2, 3].map(|node| site.start(node));
     site.until_whole(2, &[2, 3]);
@@ -172,7 +172,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     );
 }
 
-/// Node 1 is stopped, the others run: they are a majority.
+/// Asserts that the stopped node 1 cannot be recovered while the other nodes have a quorum.
 fn a_healthy_cluster_is_left_alone(site: &Site) {
     let refused = recover(site, 1, &["--force"]);
     let said = text(&refused.stderr);

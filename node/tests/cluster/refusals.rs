@@ -1,4 +1,4 @@
-//! Every refusal reaches the log, and `holdfast why` on another member.
+//! Tests that the reason for every refusal appears in the log, and in `holdfast why` on another member.
 
 use std::net::UdpSocket;
 

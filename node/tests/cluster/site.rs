@@ -1,4 +1,5 @@
-//! A folder with everything that a cluster of up to four nodes needs, and its processes.
+//! The test fixture: a temporary directory with the configuration of up to four nodes, and helpers that start
+//! and query them.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -15,21 +16,21 @@ use serde_json::Value;
 
 pub const POOL: &str = "100.64.0.0/24";
 
-/// Between LACs and nodes.
+/// The tunnel secret.
 pub const SECRET: &str = "hunter2";
 
-/// Calls of each of the LACs' tunnels 1 and 2 that may be placed.
+/// How many calls have a configured user, in each of the LAC tunnels 1 and 2.
 pub const CALLS: u16 = 120;
 
-/// Addresses of one site: a LAC's and four nodes'.
+/// Addresses per test cluster: one for a LAC and four for nodes.
 const ADDRESSES: u8 = 5;
-/// Sites in one /24. A process has four such networks.
+/// Test clusters per /24. A test process has four such networks.
 const SITES_PER_NETWORK: u8 = 50;
 
-/// A folder with certificates for four nodes, and an address for each.
+/// A directory with certificates for four nodes, and a loopback address for each.
 pub struct Site {
     pub folder: tempfile::TempDir,
-    /// Of 127.0.0.0/8: the first three octets, and the last of node 0.
+    /// The first three octets of the addresses in 127.0.0.0/8, and the last octet of node 0.
     addresses: ([u8; 3], u8),
 }
 
@@ -69,7 +70,7 @@ impl Site {
         self.folder.path().join(name)
     }
 
-    /// Writes `N.toml`; `more` belongs to [cluster].
+    /// Writes `N.toml`. `more` is appended to `[cluster]`.
     pub fn configure(&self, node: u8, members: &[u8], pool: &str, more: &str) {
         let (folder, address) = (self.folder.path().display(), self.address(node));
         let sections = fs::read_to_string(self.path(&format!("pki/node-{node}.toml"))).expect("by init");
@@ -99,12 +100,12 @@ impl Site {
         fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
     }
 
-    /// The users of all nodes' files.
+    /// Returns the `[[user]]` sections that all nodes have.
     pub fn users(&self) -> String {
         users()
     }
 
-    /// Changes a node's file, and has the node take it over.
+    /// Edits a node's configuration file and reloads it.
     pub fn edit(&self, node: u8, change: impl Fn(&str) -> String) {
         let file = self.path(&format!("{node}.toml"));
         let text = fs::read_to_string(&file).expect("written");
@@ -127,7 +128,7 @@ impl Site {
         self.command(args).output().expect("the program runs")
     }
 
-    /// `holdfast cluster ORDER`, asked of a node.
+    /// Runs a `holdfast cluster` subcommand on a node.
     pub fn cluster(&self, node: u8, order: &[&str]) -> Output {
         let file = format!("{node}.toml");
         let mut args = vec!["cluster"];
@@ -136,13 +137,13 @@ impl Site {
         self.holdfast(&args)
     }
 
-    /// How the cluster looks from a node; null while it does not answer.
+    /// Returns a node's cluster status, or null if the node does not answer.
     pub fn status(&self, node: u8) -> Value {
         let output = self.cluster(node, &["status", "--json"]);
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
-    /// What a node has counted so far; 0 while it does not answer.
+    /// Returns the value of a node's counter, or 0 if the node does not answer.
     pub fn counter(&self, node: u8, name: &str) -> u64 {
         self.counted(node, "counters", name, "value")
     }
@@ -185,7 +186,7 @@ impl Site {
         Process::start(command.stdout(Stdio::null()).stderr(log))
     }
 
-    /// A node takes an address that is in use for free.
+    /// Injects a fault that makes a node treat a used address as free.
     pub fn forget_address(&self, node: u8, address: Ipv4Addr) {
         let fault = Fault::ForgetAddress(address);
         let mut api = Client::connect(&self.path(&format!("{node}.sock"))).expect("the node runs");
@@ -222,7 +223,7 @@ impl Site {
         fs::read_to_string(self.path(&format!("{node}.log"))).unwrap_or_default()
     }
 
-    /// Until a node sees a leader, and every group with one of `owners`, all of whom live.
+    /// Waits until `node` sees a leader, and all groups belong to `owners`, which are all alive.
     pub fn until_whole(&self, node: u8, owners: &[u8]) {
         self.until("all groups have a living owner", || {
             let status = self.status(node);
@@ -245,7 +246,7 @@ impl Site {
         leader
     }
 
-    /// Gives an order to whoever leads, until it is carried out.
+    /// Repeats a cluster command on the current leader until it succeeds.
     pub fn until_ordered(&self, asked: u8, order: &[&str]) {
         let mut said = String::new();
         let started = Instant::now();
@@ -285,7 +286,7 @@ pub fn text(octets: &[u8]) -> String {
     String::from_utf8_lossy(octets).into_owned()
 }
 
-/// A subscriber's name is made of his tunnel's and his call's number.
+/// Builds the `[[user]]` sections. Each user name is `tunnel << 8 | call`.
 fn users() -> String {
     let numbers = (1..=2).flat_map(|tunnel| (1..=CALLS).map(move |call| tunnel << 8 | call));
     numbers
@@ -293,7 +294,7 @@ fn users() -> String {
         .collect()
 }
 
-/// A value of one node's row; null if it has none.
+/// Returns a field of one node's row in a cluster status, or null if it is missing.
 pub fn member(status: &Value, node: u8, key: &str) -> Value {
     let rows = status["nodes"].as_array();
     let row = rows.and_then(|rows| rows.iter().find(|row| row["id"] == node));

@@ -1,4 +1,4 @@
-//! Lines of our own: a cluster and a node that stands alone, at the address of node 4, dial each other.
+//! Tests of site-to-site tunnels between a cluster and a standalone node at the address of node 4.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,7 +11,7 @@ use crate::site::{POOL, Site, stop_all, text};
 
 const BETWEEN: &str = "between two sites";
 
-/// The far end; `more` is its own line to the cluster, if it has one.
+/// Starts the remote site. `more` can add its own `[[site]]` for the cluster.
 fn start_far(site: &Site, more: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
@@ -29,7 +29,7 @@ fn start_far(site: &Site, more: &str) -> Process {
     daemon
 }
 
-/// Our line to it. The first address is nobody's.
+/// Returns the cluster's `[[site]]` section. Nothing listens at its first endpoint.
 fn line(site: &Site, password: &str, more: &str) -> String {
     format!(
         "[[site]]\nname = \"berlin\"\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nuser = \"munich\"\n\
@@ -44,7 +44,7 @@ fn list(site: &Site, node: u8, what: &str) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
-/// The node's first line as it lists it.
+/// Returns the first row of `holdfast sites` on a node.
 fn shown(site: &Site, node: u8) -> Value {
     list(site, node, "sites")[0].clone()
 }
@@ -75,7 +75,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
     let there = list(&site, 4, "sessions");
     assert_eq!(there[0]["delegated_prefix"], before["prefix"], "{there}");
 
-    // Whoever owns it is killed, one after the other.
+    // Kill the tunnel's owner.
     let mut cluster: Vec<Option<Process>> = cluster.into_iter().map(Some).collect();
     let tunnels = list(&site, 1, "tunnels");
     let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
@@ -85,7 +85,8 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
         .find(own)
         .and_then(|row| row["owner"].as_u64())
         .expect("it has one") as usize;
-    // Without an anycast address nobody else hears what is sent to its own, so it comes back.
+    // Without an anycast address, no other node receives the packets for its address, so it is restarted
+    // below.
     stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
     let witness = if owner == 1 { 2 } else { 1 };
     site.until("another node owns it", || {
@@ -96,7 +97,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
             .any(|row| row["owner"].as_u64() != Some(owner as u64))
     });
     cluster[owner - 1] = Some(site.start(owner as u8));
-    // Longer than three echoes without an answer would be borne.
+    // Wait longer than the timeout of three unanswered echoes.
     std::thread::sleep(std::time::Duration::from_secs(13));
     let after = shown(&site, witness);
     assert_eq!(
@@ -113,7 +114,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
     );
     assert_eq!(site.counter(4, "ppp_renegotiations_total"), 0);
 
-    // The far end forgets everything: it is dialled anew.
+    // The remote site loses its state, and is dialled again.
     stop_all([far], Signal::SIGKILL);
     fs::remove_dir_all(site.path("4")).expect("its data are there");
     let _far = start_far(&site, "");

@@ -1,4 +1,4 @@
-//! All nodes together: killed, stopped, misconfigured, added and removed.
+//! Tests of nodes that are killed, stopped, misconfigured, added and removed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -76,7 +76,7 @@ fn other_pools_are_refused_and_other_secrets_are_named() {
         .replace("hunter2", "hunter3");
     fs::write(file, other).expect("written");
     let _third = site.start(3);
-    // Whether it was back before the others took its groups or not.
+    // This holds whether or not node 3 returned before the others took its groups.
     site.until_whole(3, &[1, 2, 3]);
     let named = |node: u8, of: u8| {
         let texts = member(&site.status(node), of, "disagreements").to_string();
@@ -179,7 +179,7 @@ fn members_come_and_go() {
         (1..=3).all(|node| site.status(node)["warnings"] == serde_json::json!([]))
     });
 
-    // The leader itself, asked of itself: it hands the lead over first.
+    // Remove the leader through itself. It transfers the leadership first.
     let leader = site.leader(1);
     let rest = others(leader);
     let removed = site.cluster(leader, &["remove", &leader.to_string()]);
@@ -204,7 +204,7 @@ fn a_node_that_lost_its_disk_says_how_to_come_back_and_does() {
     let living = others(lost);
     site.until_whole(living[0], &living);
 
-    // What it says: away with it, and back as a new member.
+    // Follow the log's advice: remove the node, and add it as a new member.
     site.until_ordered(living[0], &["remove", &lost.to_string()]);
     let members = [living[0], living[1], 4];
     for node in &living {

@@ -1,4 +1,5 @@
-//! `holdfast why`: whatever keeps a subscriber offline is told at every node, also when the one that saw it is gone.
+//! Tests of `holdfast why`: every node explains why a subscriber is offline, even after the node that saw the
+//! cause has failed.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -21,16 +22,16 @@ use crate::caller::connect_lac;
 use crate::radius::{SECRET as RADIUS_SECRET, Server};
 use crate::site::{POOL, SECRET, Site, text};
 
-/// Lines that are lost together.
+/// The number of lines that go down together.
 const LINES: u16 = 6;
 
-/// The subscriber of the second line, who has not paid: he has an address of his own, and reaches little.
+/// The user of the second call, which gets a fixed address and a walled garden for an unpaid bill.
 const UNPAID: &str = "name = \"258\"\npassword = \"pw\"\n";
 
-/// With a single address to give.
+/// A pool with only one assignable address.
 const FULL: &str = "[[pool]]\nname = \"full\"\nprefixes = [\"100.99.0.0/30\"]\n";
 
-/// Sections with something wrong for each user.
+/// Returns configuration sections that make each user fail for a different reason.
 fn sections(server: &Server, site: &Site) -> String {
     let (address, port) = (server.access.ip(), server.access.port());
     let nobody = site.address(4);
@@ -74,7 +75,7 @@ impl Desk {
         command.output().expect("the program runs")
     }
 
-    /// Node 2 shows what node 1 and a subscriber say to each other, from before he dials.
+    /// Starts a trace on node 2, and dials at node 1 until the trace contains all of `wanted`.
     fn traces(&self, who: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
         let mut trace = self
             .site
@@ -97,7 +98,7 @@ impl Desk {
         assert!(!said.contains("pw"), "{said}");
     }
 
-    /// Until this node says all these words of somebody.
+    /// Waits until the output of `holdfast why` on `node` contains all of `words`.
     fn hears(&self, node: u8, who: &str, words: &[&str]) {
         let config = format!("{node}.toml");
         let mut said = String::new();
@@ -134,7 +135,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         let written = fs::read_to_string(&file).expect("written");
         let hasty = "[ppp]\nsetup_timeout = \"5s\"\n";
         let written = written.replace("[ppp]\n", hasty).replace(UNPAID, &held);
-        // Behind the one that all others have.
+        // Append this pool after the one that all other users get.
         fs::write(&file, written + FULL).expect("written");
     }
     let check = site.holdfast(&["check", "--config", "1.toml"]);
@@ -148,7 +149,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     refused("nobody", "pw");
     refused("suspended@isp.example", "pw");
     refused("ada@dead.example", "pw");
-    // The pool's one address rests now, and there is no other.
+    // This call leaves the pool's only address in hold-down.
     let _ = desk.call("early", "pw", SECRET, "bng-1");
     refused("late", "pw");
     assert!(!desk.call("ada", "pw", SECRET, "stranger-9").status.success());
@@ -185,7 +186,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         text(&output.stdout)
     };
     let oldest = ask(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
-    // The mute call is among them if a second has passed during the other logins.
+    // The unresponsive call is among them if a second has passed during the other logins.
     assert_eq!(oldest.matches(" 030").count(), 3, "{oldest}");
     let unpaid = ask(&["sessions", "--find", "100.64.0.77"]);
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());
@@ -331,7 +332,7 @@ fn answer_unsigned(server: &UdpSocket) -> bool {
     server.send_to(&reply.expect("it fits"), from).is_ok()
 }
 
-/// Node 1 owns the sessions, node 3 drops a packet, and node 2 is asked.
+/// Node 1 owns the sessions, node 3 drops a packet, and the command runs on node 2.
 #[test]
 fn what_only_other_nodes_know_about_a_session_is_told() {
     let site = Site::new();
@@ -410,7 +411,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         ],
     );
 
-    // This router authenticates, and then says nothing for longer than the node waits before it calls that stuck.
+    // This CPE authenticates, and then stops responding for long enough to be considered stuck.
     let stuck = dial(&mut caller, 6, "ann@b");
     caller.until("it authenticates", |caller| {
         caller.lac.call(stuck).client.pap_requests > 0

@@ -1,4 +1,5 @@
-//! From LACs that send many datagrams a message, through a real TUN: what comes out behind the kernel is what went in.
+//! Tests of upstream packet coalescing: bursts from a LAC pass through a real TUN, and leave the kernel
+//! unchanged.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -11,13 +12,13 @@ use nix::poll::{PollFd, PollFlags, poll};
 
 use super::*;
 
-/// Behind a second device whose other end is this test's: the kernel routes there, and cuts large packets, as it has no
-/// offload.
+/// A host behind a second TUN device that the test reads. That device has no offload, so the kernel segments
+/// coalesced packets for it.
 const BEHIND: [u8; 4] = [10, 200, 0, 1];
 const BEHIND_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x200, 0, 0, 0, 0, 1);
 /// A tunnel of another shard than [`TUNNEL`].
 const OTHER_TUNNEL: u16 = 0x0104;
-/// Octets of the IP packets in a burst.
+/// The length of each IP packet in a burst.
 const LENGTH: usize = 940;
 /// Packets in a burst.
 const BURST: usize = 60;
@@ -25,7 +26,7 @@ const BURST: usize = 60;
 const UDP: u8 = 17;
 const TCP: u8 = 6;
 
-/// The device that the kernel routes to [`BEHIND`].
+/// Creates the device to which the kernel routes [`BEHIND`].
 fn behind() -> OwnedFd {
     let config = TunConfig {
         name: "hf1".into(),
@@ -63,7 +64,7 @@ fn next_behind(device: &OwnedFd) -> Vec<u8> {
     panic!("a packet is missing");
 }
 
-/// A packet of `LENGTH` octets, the `count`th of its flow. The subscriber is known by its last octet.
+/// Builds the `count`th packet of a flow, `LENGTH` bytes long. `subscriber` selects the source address.
 fn packet(subscriber: u8, v6: bool, protocol: u8, count: usize) -> Vec<u8> {
     let mut out = Vec::new();
     if v6 {
@@ -117,7 +118,7 @@ fn set_transport_checksum(packet: &mut [u8], protocol: u8) {
     packet[at..at + 2].copy_from_slice(&(!(sum as u16)).to_be_bytes());
 }
 
-/// As it leaves the router: a hop further.
+/// Returns the packet with its TTL or hop limit decremented, as the kernel forwards it.
 fn routed(mut packet: Vec<u8>) -> Vec<u8> {
     if packet[0] >> 4 == 6 {
         packet[7] -= 1;
@@ -128,7 +129,7 @@ fn routed(mut packet: Vec<u8>) -> Vec<u8> {
     packet
 }
 
-/// Source address, version and protocol.
+/// Returns a packet's flow key: IP version, protocol and source address.
 fn flow(packet: &[u8]) -> Vec<u8> {
     if packet[0] >> 4 == 6 {
         [&[6, packet[6]], &packet[8..24]].concat()
@@ -145,7 +146,7 @@ fn by_flow(packets: Vec<Vec<u8>>) -> BTreeMap<Vec<u8>, Vec<Vec<u8>>> {
     flows
 }
 
-/// Packets that the device has received from the LNS: a large one counts once.
+/// Returns how many packets the LNS has written to the TUN. A coalesced packet is counted once.
 fn written_to_tun() -> usize {
     let text = ip("-statistics link show dev hf0");
     let (_, after) = text.split_once("RX:").expect("a line of headings");
@@ -174,8 +175,8 @@ fn lns_of_two_tunnels() -> (Lns, Lac) {
     (lns, lac)
 }
 
-/// A burst of packets by turns from each of the flows, each in its data message, and the packets alone. One in
-/// `wrong_each` has a wrong checksum.
+/// Builds a burst that interleaves several flows. Returns the concatenated data messages and their IP
+/// packets. One packet in `wrong_each` has a wrong checksum.
 fn burst(first: usize, wrong_each: usize) -> (Vec<u8>, Vec<Vec<u8>>) {
     let flows = [
         (TUNNEL, 1, 5, false, UDP),
@@ -218,13 +219,13 @@ fn the_kernel_makes_the_packets_again_that_subscribers_sent() {
         assert!(packets == expected[&flow], "flow {flow:02x?}");
     }
     lns.wait_for(|shard| shard.uplink, 300);
-    // One of the two tunnels is always another shard's.
+    // One of the two tunnels always belongs to another shard than the receiving one.
     lns.wait_for(|shard| shard.handed_over, 150);
     let written = written_to_tun() - before;
     assert!(written < 150, "{written} packets were written one by one");
 }
 
-/// A TCP connection by hand: the kernel's own end reads what came in bursts.
+/// The test builds the subscriber's TCP segments itself, and a kernel socket reads the coalesced data.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn a_tcp_connection_of_a_subscriber_carries_bursts() {

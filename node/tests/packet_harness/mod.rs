@@ -1,6 +1,6 @@
-//! A LAC's socket and an LNS's packet threads, without a control side.
+//! The test fixture for the data plane: a LAC's socket and an LNS's packet threads, without a control plane.
 
-#![allow(dead_code)] // each test program uses its part
+#![allow(dead_code)] // each test binary uses only a part
 
 use std::io::{IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -21,10 +21,10 @@ use tokio::sync::mpsc;
 /// The node's own address in all sessions.
 pub const OWN: Ipv4Addr = Ipv4Addr::new(10, 255, 0, 1);
 
-/// Of LCP, on all links.
+/// The LCP magic numbers of all sessions.
 pub const MAGICS: Magics = Magics { local: 7, peer: 9 };
 
-/// How long a test waits for what must come.
+/// How long a test waits for an expected event.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 pub fn tunnel_id(id: u16) -> TunnelId {
@@ -139,7 +139,8 @@ impl Lns {
         }
     }
 
-    /// Waits until a figure of all shards together has reached this. What a packet adds to it may come after the packet.
+    /// Waits until a counter's sum over all shards equals `expected`. A counter may be updated after its
+    /// packet was sent.
     pub fn wait_for(&self, figure: fn(&ShardTotals) -> u64, expected: u64) -> Vec<ShardTotals> {
         self.wait("a figure", |totals| sum(totals, figure) == expected)
     }
@@ -148,7 +149,7 @@ impl Lns {
         self.wait(reason.name(), |totals| dropped(totals, reason) == count);
     }
 
-    /// The next message for the control side of `shard`.
+    /// Waits for the next message from `shard` to the control plane.
     pub fn next(&mut self, shard: usize) -> Inbound {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -263,7 +264,7 @@ pub fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8)
     packet
 }
 
-/// Computes the checksum of an IPv4 header without options anew.
+/// Recomputes the checksum of an IPv4 header without options.
 pub fn set_checksum(packet: &mut [u8]) {
     let header = etherparse::Ipv4HeaderSlice::from_slice(packet)
         .expect("well formed")
@@ -271,7 +272,6 @@ pub fn set_checksum(packet: &mut [u8]) {
     packet[10..12].copy_from_slice(&header.calc_header_checksum().to_be_bytes());
 }
 
-/// Whether the address of a test's socket is one of IPv6.
 pub fn is_ipv6(address: SocketAddr) -> bool {
     matches!(address.ip(), IpAddr::V6(_))
 }

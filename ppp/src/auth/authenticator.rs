@@ -1,4 +1,5 @@
-//! One authentication of the peer, from the challenge to the answer and its repeats.
+//! Server side of PAP and CHAP: sends the challenge, parses the peer's credentials, and sends and retransmits
+//! the result.
 
 use std::time::Duration;
 
@@ -10,56 +11,57 @@ use crate::negotiator::RESTART_CAP;
 use crate::packet::Packet;
 use crate::random::Random;
 
-/// What became of a packet.
+/// The result of handling an authentication packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
-    /// To be judged by the owner of the link.
+    /// New credentials, which the application must verify.
     Request(Box<AuthRequest>),
-    /// Answered before: the same answer again.
+    /// The request was already answered. Send this reply again.
     Repeat(Vec<u8>),
-    /// The same packet again while it is being judged: dropped.
+    /// A retransmission of the request that is being verified. It is dropped.
     Pending,
-    /// Malformed, or meant for another challenge: dropped.
+    /// The packet is malformed or belongs to another challenge. It is dropped.
     Nothing,
 }
 
-/// A timer ran out.
+/// The action to take when the authentication timer expires.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Overdue {
-    /// The challenge goes out again.
+    /// Send this challenge.
     Send(Vec<u8>),
-    /// PAP: the peer's turn still.
+    /// Keep waiting. With PAP, only the peer retransmits.
     Wait,
-    /// The peer has had its time.
+    /// The peer did not authenticate in time.
     GiveUp,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// For the peer's request or response.
+    /// Waiting for the peer's PAP request or CHAP response.
     Waiting,
-    /// Its request with this identifier is with the owner of the link.
+    /// The application is verifying the request with this identifier.
     Judging {
         id: u8,
     },
     Answered(Answered),
 }
 
-/// How the peer's request was answered; all that repeats need, also on an open link (RFC 1994 §4.2, RFC 1334 §2.2.1).
+/// The reply that was sent to the peer. It is kept to answer retransmissions, also on an open link
+/// (RFC 1994 §4.2, RFC 1334 §2.2.1).
 #[derive(Debug)]
 pub(crate) struct Answered {
-    /// Of the newest copy of the request.
+    /// The identifier of the most recent copy of the request.
     id: u8,
     good: bool,
-    /// As it was sent: at most 255 octets.
+    /// The message text as sent, at most 255 octets.
     message: Vec<u8>,
 }
 
-/// An authentication under way, or done.
+/// The server's state for one authentication of the peer.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
     method: AuthMethod,
-    /// Of our challenge; PAP has none.
+    /// The identifier of the CHAP challenge. Unused for PAP.
     id: u8,
     challenge: [u8; 16],
     stage: Stage,
@@ -68,7 +70,7 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    /// Begins; for CHAP the packet is the challenge.
+    /// Starts authentication. For CHAP, also returns the Challenge packet.
     pub(crate) fn start(
         method: AuthMethod,
         now: Duration,
@@ -89,7 +91,8 @@ impl Authenticator {
         }
     }
 
-    /// The peer's request reached the LAC already and is being judged: only the answer is left to give.
+    /// Creates the state for proxy authentication. The LAC has already collected the credentials, so only the
+    /// reply remains to be sent.
     pub(crate) fn proxied(method: AuthMethod, id: u8) -> Self {
         let stage = Stage::Judging { id };
         Self {
@@ -102,8 +105,8 @@ impl Authenticator {
         }
     }
 
-    /// The peer of an open link: all that is left to do is to answer repeats. Where a rebirth has lost the answer,
-    /// PAP's can be given all the same; CHAP's cannot, since nobody knows to which identifier it belongs.
+    /// Creates the state for an open link, which only answers retransmissions. A restore loses the stored
+    /// reply. The PAP reply can be rebuilt, but the CHAP reply cannot, because its identifier is unknown.
     pub(crate) fn open(method: AuthMethod, answered: Option<Answered>) -> Option<Self> {
         let answered = match (method, answered) {
             (_, Some(answered)) => answered,
@@ -120,7 +123,7 @@ impl Authenticator {
         })
     }
 
-    /// What to keep of it while the link is open.
+    /// Returns the sent reply, which is the only state that an open link keeps.
     pub(crate) fn into_answered(self) -> Option<Answered> {
         match self.stage {
             Stage::Answered(answered) => Some(answered),
@@ -132,7 +135,7 @@ impl Authenticator {
         self.method
     }
 
-    /// To which request of the peer the answer belongs, while that is being judged.
+    /// Returns the identifier of the request that is being verified, if any.
     pub(crate) fn judged_id(&self) -> Option<u8> {
         match self.stage {
             Stage::Judging { id } => Some(id),
@@ -144,7 +147,7 @@ impl Authenticator {
         self.deadline
     }
 
-    /// The answer as it was given, for a peer that may not have heard it. One too many is harmless (RFC 1994 §4.2).
+    /// Encodes the sent reply again, in case it was lost. A duplicate is harmless (RFC 1994 §4.2).
     pub(crate) fn repeat_answer(&self) -> Option<Vec<u8>> {
         match &self.stage {
             Stage::Answered(answered) => Some(self.encode_answer(answered)),
@@ -152,7 +155,7 @@ impl Authenticator {
         }
     }
 
-    /// A packet of our protocol.
+    /// Handles a packet of the negotiated authentication protocol.
     pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>) -> Heard {
         let expected = match self.method {
             AuthMethod::Pap => pap_code::AUTHENTICATE_REQUEST,
@@ -161,7 +164,8 @@ impl Authenticator {
         if packet.code != expected {
             return Heard::Nothing;
         }
-        // PAP counts its repeats (RFC 1334 §2.2.1), so the answer goes to the newest; CHAP's identifier is our own.
+        // A PAP retransmission has a new identifier (RFC 1334 §2.2.1), so the reply uses the latest one. A
+        // CHAP response must carry the identifier of the challenge.
         let any_id = self.method == AuthMethod::Pap;
         match &mut self.stage {
             Stage::Waiting => {}
@@ -215,8 +219,9 @@ impl Authenticator {
         })
     }
 
-    /// The verdict came: the answer to the peer, and whether it is good. An MS-CHAPv2 peer goes down without our
-    /// proof, so an acceptance that lacks it is a failure.
+    /// Returns the reply packet for `verdict`, and whether authentication succeeded. An MS-CHAPv2 peer
+    /// disconnects if the authenticator response is missing, so an acceptance without one is treated as a
+    /// failure.
     pub(crate) fn answer(&mut self, verdict: &Verdict) -> (Vec<u8>, bool) {
         let id = match self.stage {
             Stage::Judging { id } | Stage::Answered(Answered { id, .. }) => id,
@@ -319,7 +324,8 @@ impl Authenticator {
         }
     }
 
-    /// The peer has Max-Configure periods to present itself; a challenge is repeated in each, always the same one.
+    /// Starts the next timer period. The peer has Max-Configure periods to authenticate, and CHAP sends the
+    /// same challenge in each.
     fn next_period(&mut self, now: Duration, config: &LinkConfig) -> Overdue {
         if self.periods_left == 0 {
             self.deadline = None;

@@ -1,8 +1,9 @@
-//! Authentication of the peer: PAP (RFC 1334), CHAP with MD5 (RFC 1994), MS-CHAPv2 (RFC 2759).
+//! PPP authentication: PAP (RFC 1334), CHAP with MD5 (RFC 1994) and MS-CHAPv2 (RFC 2759).
 //!
-//! The link collects what the peer presents as an [`AuthRequest`]; whoever owns the link judges it, by RADIUS or with
-//! [`AuthRequest::verify`] where the clear password is known, and answers with a [`Verdict`]. The link itself knows no
-//! passwords and never authenticates itself to the peer. That is what a [`Client`](crate::Client) does, with a [`Login`].
+//! The link reports the peer's credentials as an [`AuthRequest`]. The application checks them, with RADIUS
+//! or, if it has the cleartext password, with [`AuthRequest::verify`], and replies with a [`Verdict`]. A
+//! server link stores no passwords and never authenticates itself to the peer. A [`Client`](crate::Client)
+//! authenticates itself with a [`Login`].
 
 mod authenticator;
 pub mod ms_chap;
@@ -40,13 +41,13 @@ impl AuthMethod {
         }
     }
 
-    /// The one that this value of LCP option 3 asks for.
+    /// Parses the value of the LCP Authentication-Protocol option (3).
     pub(crate) fn from_lcp_value(value: &[u8]) -> Option<Self> {
         let all = [Self::Pap, Self::ChapMd5, Self::MsChapV2];
         all.into_iter().find(|method| method.lcp_value() == value)
     }
 
-    /// The value of LCP option 3 that asks for it.
+    /// Returns the value of the LCP Authentication-Protocol option (3) that requests this method.
     pub(crate) fn lcp_value(self) -> Vec<u8> {
         let algorithm = match self {
             Self::Pap => None,
@@ -61,18 +62,19 @@ impl AuthMethod {
     }
 }
 
-/// What a peer presents, for the owner of the link to judge.
+/// The peer's user name and credentials, which the application must verify.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthRequest {
-    /// The name as the peer gave it: any octets at all, to be escaped in logs. Empty without authentication.
+    /// The user name as the peer sent it. It may contain any bytes, so escape it in logs. Empty without
+    /// authentication.
     pub name: Vec<u8>,
     pub credential: Credential,
 }
 
-/// The proof that goes with a name.
+/// The password or challenge response that the peer sent.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
-    /// The link asks for no authentication; policy alone decides.
+    /// The link requires no authentication, so only the application's policy decides.
     None,
     Pap {
         password: Secret,
@@ -85,13 +87,14 @@ pub enum Credential {
     MsChapV2 {
         id: u8,
         challenge: [u8; 16],
-        /// Peer challenge 16, reserved 8, NT-Response 24, flags 1 (RFC 2759 §4).
+        /// 16 octets of peer challenge, 8 reserved octets, 24 octets of NT-Response and 1 of flags
+        /// (RFC 2759 §4).
         response: [u8; 49],
     },
 }
 
 impl Credential {
-    /// The method that produced it.
+    /// Returns the authentication method of this credential.
     pub fn method(&self) -> Option<AuthMethod> {
         match self {
             Self::None => None,
@@ -102,34 +105,36 @@ impl Credential {
     }
 }
 
-/// Says the method alone: responses can be attacked offline, so they are kept from logs like passwords.
+/// Prints only the method. Responses can be attacked offline, so they must stay out of logs, like passwords.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Credential({:?})", self.method())
     }
 }
 
-/// The judgement of an [`AuthRequest`].
+/// The application's decision on an [`AuthRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Accept {
-        /// IPv4 for the peer; without any network protocol the link ends with "no NCP opened".
+        /// The peer's IPv4 configuration. Without any network protocol, the link ends with "no NCP opened".
         ipcp: Option<IpcpConfig>,
-        /// IPv6 for the peer.
+        /// The peer's IPv6 configuration.
         ipv6cp: Option<Ipv6cpConfig>,
         /// Text for the user; at most 255 octets are sent.
         message: Vec<u8>,
-        /// For MS-CHAPv2: `S=` and 40 hex digits, which prove to the peer that we know its password too. RADIUS gives
-        /// it as MS-CHAP2-Success (without the leading ident octet), [`AuthRequest::verify`] computes it.
+        /// The MS-CHAPv2 authenticator response: `S=` and 40 hex digits, which prove that the server also has
+        /// the password. Take it from the RADIUS attribute MS-CHAP2-Success, without the leading ident octet,
+        /// or from [`AuthRequest::verify`].
         ms_chap_success: Option<Vec<u8>>,
     },
     Reject {
         /// Text for the user; at most 255 octets are sent.
         message: Vec<u8>,
-        /// For MS-CHAPv2: the `E=` number; 691 (authentication failure) if none.
+        /// The `E=` error code for MS-CHAPv2. The default is 691 (authentication failure).
         ms_chap_error: Option<u16>,
     },
-    /// Nobody can judge for now: the peer is told no, and the link ends for another reason than a wrong proof.
+    /// The credentials cannot be checked right now. The peer is rejected, but the link ends with a different
+    /// cause than for wrong credentials.
     Unavailable {
         /// Text for the user; at most 255 octets are sent.
         message: Vec<u8>,

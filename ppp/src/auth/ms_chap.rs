@@ -1,6 +1,7 @@
-//! The arithmetic of MS-CHAPv2 (RFC 2759 §8).
+//! Computes and verifies MS-CHAPv2 responses (RFC 2759 §8).
 //!
-//! MD4 and DES are weak; this is here because peers speak it, and PAP or CHAP-MD5 are no stronger on the wire.
+//! MD4 and DES are weak. MS-CHAPv2 is supported because peers use it, and PAP and CHAP-MD5 are no stronger on
+//! the wire.
 
 use des::Des;
 use des::cipher::{BlockCipherEncrypt, KeyInit};
@@ -12,7 +13,7 @@ use zeroize::Zeroizing;
 const SIGNING: &[u8] = b"Magic server to client signing constant";
 const PADDING: &[u8] = b"Pad to make it do more than one iteration";
 
-/// The pieces of a Response's value (RFC 2759 §4).
+/// The fields of the Value in a Response packet (RFC 2759 §4).
 #[derive(Clone, Copy, Debug)]
 pub struct Response<'a> {
     pub peer_challenge: &'a [u8; 16],
@@ -20,7 +21,7 @@ pub struct Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    /// Takes the 49 octets apart. The reserved octets and the flags are not looked at.
+    /// Splits the 49 octets into their fields, ignoring the reserved octets and the flags.
     pub fn new(value: &'a [u8; 49]) -> Self {
         let peer_challenge = value[..16].try_into().expect("16 octets");
         let nt_response = value[24..48].try_into().expect("24 octets");
@@ -31,8 +32,8 @@ impl<'a> Response<'a> {
     }
 }
 
-/// Checks a Response against the clear password (UTF-8) and, if it is right, gives the authenticator response:
-/// `S=` and 40 upper-case hex digits.
+/// Verifies a Response against the cleartext password (UTF-8). On success, returns the authenticator
+/// response: `S=` and 40 upper-case hex digits.
 pub fn verify(challenge: &[u8; 16], response: &[u8; 49], name: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     let response = Response::new(response);
     let challenge = challenge_hash(response.peer_challenge, challenge, name);
@@ -44,7 +45,8 @@ pub fn verify(challenge: &[u8; 16], response: &[u8; 49], name: &[u8], password: 
     Some(authenticator_response(&hash, response.nt_response, &challenge))
 }
 
-/// The client's Response to a Challenge; `None` if the password is no UTF-8. [`verify`] tells how a truthful server answers it.
+/// Computes the client's Response to a Challenge, or `None` if the password is not UTF-8. [`verify`] computes
+/// the authenticator response that the server must return.
 pub fn response(
     challenge: &[u8; 16],
     peer_challenge: &[u8; 16],
@@ -61,7 +63,7 @@ pub fn response(
     Some(value)
 }
 
-/// ChallengeHash: over the user name without its domain.
+/// Computes the RFC's ChallengeHash, using the user name without its domain.
 pub fn challenge_hash(peer_challenge: &[u8; 16], challenge: &[u8; 16], name: &[u8]) -> [u8; 8] {
     let user = name
         .iter()
@@ -75,7 +77,8 @@ pub fn challenge_hash(peer_challenge: &[u8; 16], challenge: &[u8; 16], name: &[u
     digest[..8].try_into().expect("8 octets")
 }
 
-/// NtPasswordHash: MD4 of the password in UTF-16LE; `None` if it is no UTF-8.
+/// Computes the RFC's NtPasswordHash: MD4 of the password in UTF-16LE. Returns `None` if the password is not
+/// UTF-8.
 pub fn nt_password_hash(password: &[u8]) -> Option<Zeroizing<[u8; 16]>> {
     let text = std::str::from_utf8(password).ok()?;
     let mut hasher = Md4::new();
@@ -85,7 +88,8 @@ pub fn nt_password_hash(password: &[u8]) -> Option<Zeroizing<[u8; 16]>> {
     Some(Zeroizing::new(hasher.finalize().into()))
 }
 
-/// ChallengeResponse: three DES blocks under the hash, padded to 21 octets and cut in three.
+/// Computes the RFC's ChallengeResponse: pads the hash to 21 octets, splits it into three DES keys, and
+/// encrypts the challenge with each.
 pub fn nt_response(challenge: &[u8; 8], hash: &[u8; 16]) -> [u8; 24] {
     let mut padded = Zeroizing::new([0; 21]);
     padded[..16].copy_from_slice(hash);
@@ -108,7 +112,7 @@ fn des_block(key: &[u8; 7], clear: &[u8; 8]) -> [u8; 8] {
     block.into()
 }
 
-/// GenerateAuthenticatorResponse.
+/// Computes the RFC's GenerateAuthenticatorResponse.
 fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[u8; 8]) -> Vec<u8> {
     let hash_hash = Zeroizing::new(<[u8; 16]>::from(Md4::digest(hash)));
     let first = Sha1::new()
@@ -130,7 +134,8 @@ fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[
     text
 }
 
-/// The message of a Failure packet (RFC 2759 §6): no retry, and the challenge to be used if there were one.
+/// Builds the message of a Failure packet (RFC 2759 §6). It allows no retry, but still includes the challenge
+/// field.
 pub(crate) fn failure_message(error: u16, challenge: &[u8], text: &[u8]) -> Vec<u8> {
     let mut message = format!("E={error} R=0 C=").into_bytes();
     message.extend(

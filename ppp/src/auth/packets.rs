@@ -1,57 +1,59 @@
-//! What lies behind code, identifier and length in PAP (RFC 1334 §2.2) and CHAP (RFC 1994 §4).
+//! Parses and encodes the data of PAP (RFC 1334 §2.2) and CHAP (RFC 1994 §4) packets, which follows the code,
+//! identifier and length.
 
 use crate::secret::Secret;
 
-/// Most octets of text sent to the user.
+/// Maximum length of a message to the user, in octets.
 const MAX_MESSAGE: usize = 255;
 
-/// Longest name of a user, in octets; it goes into the row of an open link.
+/// Maximum length of a user name, in octets. The name is stored in the row of an open link.
 pub(crate) const MAX_NAME: usize = 255;
 
-/// PAP Authenticate-Request: `peer-id length, peer-id, password length, password`.
+/// Parses a PAP Authenticate-Request: `peer-id length, peer-id, password length, password`.
 pub(super) fn parse_pap_request(data: &[u8]) -> Option<(&[u8], Secret)> {
     let (name, rest) = counted(data)?;
     let (password, _) = counted(rest)?;
     Some((name, Secret::new(password)))
 }
 
-/// The same, written.
+/// Encodes the data of a PAP Authenticate-Request.
 pub(super) fn pap_request(name: &[u8], password: &[u8]) -> Vec<u8> {
     [&[octet(name)], name, &[octet(password)], password].concat()
 }
 
-/// PAP Authenticate-Ack or -Nak: `message length, message`.
+/// Encodes the data of a PAP Authenticate-Ack or Authenticate-Nak: `message length, message`.
 pub(super) fn pap_message(message: &[u8]) -> Vec<u8> {
     let message = chap_message(message);
     [&[octet(message)], message].concat()
 }
 
-/// The text of such a packet. Some servers send none, not even its length.
+/// Returns the message of a PAP Authenticate-Ack or Authenticate-Nak. Some servers omit both the message and
+/// its length.
 pub(super) fn parse_pap_message(data: &[u8]) -> &[u8] {
     counted(data).map_or(&[], |(message, _)| message)
 }
 
-/// CHAP Success or Failure: the message fills the packet.
+/// Returns the data of a CHAP Success or Failure, which is the message truncated to the maximum length.
 pub(super) fn chap_message(message: &[u8]) -> &[u8] {
     &message[..message.len().min(MAX_MESSAGE)]
 }
 
-/// CHAP Challenge or Response: `value size, value`, and the name fills the packet, as far as PAP could carry it too.
+/// Parses a CHAP Challenge or Response: `value size, value, name`. The name has the same length limit as in
+/// PAP.
 pub(super) fn parse_chap_value(data: &[u8]) -> Option<(&[u8], &[u8])> {
     counted(data).filter(|(value, name)| !value.is_empty() && name.len() <= MAX_NAME)
 }
 
-/// The same, written.
+/// Encodes the data of a CHAP Challenge or Response.
 pub(super) fn chap_value(value: &[u8], name: &[u8]) -> Vec<u8> {
     [&[octet(value)], value, name].concat()
 }
 
-/// The length of a field as it stands before it.
 fn octet(field: &[u8]) -> u8 {
     u8::try_from(field.len()).expect("names, passwords, values and messages have at most 255 octets")
 }
 
-/// A field led by its length, and what follows.
+/// Returns the first length-prefixed field and the remaining data.
 fn counted(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = data.split_first()?;
     rest.split_at_checked(usize::from(*length))

@@ -1,7 +1,8 @@
-//! The other half: who proves to a server that they know a password (RFC 1334 §2, RFC 1994 §4, RFC 2759 §4).
+//! Client side of PAP, CHAP and MS-CHAPv2: authenticates to a server (RFC 1334 §2, RFC 1994 §4, RFC 2759 §4).
 //!
-//! What was said is repeated until it is answered, since the answer alone lets the link go on. A server may ask again at any time
-//! (RFC 1994 §4.1), so a supplicant lives as long as its link.
+//! The last packet is retransmitted until the server replies, because the link cannot proceed without that
+//! reply. The server may send a new challenge at any time (RFC 1994 §4.1), so the supplicant lives as long as
+//! its link.
 
 use std::time::Duration;
 
@@ -16,20 +17,20 @@ use crate::negotiator::RESTART_CAP;
 use crate::packet::Packet;
 use crate::secret::Secret;
 
-/// A name and its password, which never shows.
+/// A user name and password. The password never appears in debug output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     name: Vec<u8>,
     password: Secret,
 }
 
-/// PAP counts the octets of either field in one octet.
+/// The user name or password does not fit the one-octet length fields of PAP.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("the user name and the password must each be at most {MAX_NAME} bytes long")]
 pub struct TooLong;
 
 impl Login {
-    /// Of a name and a password that any method can carry.
+    /// Creates a login. Fails unless the name and password are short enough for every authentication method.
     pub fn new(name: impl Into<Vec<u8>>, password: Secret) -> Result<Self, TooLong> {
         let name = name.into();
         if name.len().max(password.expose().len()) > MAX_NAME {
@@ -39,40 +40,42 @@ impl Login {
     }
 }
 
-/// What a packet, or the lack of one, has led to.
+/// The result of handling a packet or a timeout.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     Nothing,
-    /// There is something to send: [`Supplicant::said`].
+    /// Send the packet that [`Supplicant::said`] returns.
     Say,
     Accepted,
-    /// With the server's text.
+    /// The server rejected the login with this message.
     Refused(Vec<u8>),
-    /// MS-CHAPv2: the server says yes, and does not know the password itself.
+    /// The server sent an MS-CHAPv2 Success, but did not prove that it has the password.
     Unproven,
-    /// The server has had its time.
+    /// The server did not reply in time.
     GiveUp,
 }
 
-/// One link's proof.
+/// The client's authentication state for one link.
 #[derive(Debug)]
 pub(crate) struct Supplicant {
     method: AuthMethod,
     login: Login,
-    /// The identifier of what was said.
+    /// The identifier of the last packet sent.
     id: u8,
-    /// A whole packet. PAP's holds the password.
+    /// The last packet sent. With PAP, it contains the password.
     said: Option<Secret>,
-    /// How the server's Success must begin.
+    /// The MS-CHAPv2 authenticator response that the server's Success must start with. Empty for other
+    /// methods.
     proof: Vec<u8>,
-    /// From the last MS-CHAPv2 Response.
+    /// The keys derived from the last MS-CHAPv2 Response.
     mppe_keys: Option<Keys>,
     periods_left: u32,
     deadline: Option<Duration>,
 }
 
 impl Supplicant {
-    /// Begins. With PAP there is something to say at once, with CHAP the server has the first word.
+    /// Starts authentication. With PAP, a request is ready to send. With CHAP, the client waits for the
+    /// challenge.
     pub(crate) fn start(method: AuthMethod, login: Login, now: Duration, id: u8, periods: u32) -> Self {
         let said = (method == AuthMethod::Pap).then(|| {
             let data = Secret::new(packets::pap_request(&login.name, login.password.expose()));
@@ -98,7 +101,7 @@ impl Supplicant {
         self.mppe_keys.clone()
     }
 
-    /// The packet that the server has yet to answer.
+    /// Returns the PAP request or CHAP response to send or retransmit.
     pub(crate) fn said(&self) -> Option<&[u8]> {
         self.said.as_ref().map(Secret::expose)
     }
@@ -120,7 +123,8 @@ impl Supplicant {
         Progress::Say
     }
 
-    /// A packet of the method's protocol. `random` makes the peer challenge of MS-CHAPv2.
+    /// Handles a packet of the negotiated authentication protocol. `random` is the peer challenge for
+    /// MS-CHAPv2.
     pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>, random: [u8; 16]) -> Progress {
         let is_answer = self.said.is_some() && packet.id == self.id;
         match (self.method, packet.code) {
@@ -151,7 +155,7 @@ impl Supplicant {
         Progress::Refused(message.to_vec())
     }
 
-    /// The Response to a Challenge; `None` if it is malformed.
+    /// Builds the Response to a Challenge. Returns `None` if the Challenge is malformed.
     fn respond(&mut self, packet: &Packet<'_>, random: [u8; 16]) -> Option<Secret> {
         let (challenge, _) = packets::parse_chap_value(packet.data)?;
         let Login { name, password } = &self.login;
@@ -189,7 +193,8 @@ mod tests {
         Supplicant::start(method, login, NOW, 7, 3)
     }
 
-    /// Has the server's half ask and judge by `password`; what the supplicant makes of the answer.
+    /// Runs a supplicant against an authenticator that expects `password`, and returns the supplicant's
+    /// result.
     fn meet(method: AuthMethod, password: &[u8]) -> Progress {
         let config = LinkConfig::default();
         let (mut server, challenge) = Authenticator::start(method, NOW, &config, &mut Random::new(1));

@@ -1,4 +1,4 @@
-//! Judging a request where the clear password is at hand.
+//! Verifies PAP, CHAP and MS-CHAPv2 credentials against a cleartext password.
 
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
@@ -6,16 +6,16 @@ use subtle::ConstantTimeEq;
 use super::{AuthRequest, Credential, ms_chap};
 use crate::secret::Secret;
 
-/// The password was right.
+/// The result of a successful password check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
-    /// For [`Verdict::Accept`](super::Verdict::Accept).
+    /// The MS-CHAPv2 authenticator response, to be passed in [`Verdict::Accept`](super::Verdict::Accept).
     pub ms_chap_success: Option<Vec<u8>>,
 }
 
 impl AuthRequest {
-    /// Checks the request against the user's password; `None` if it does not prove that the peer knows it. A request
-    /// without a credential proves nothing.
+    /// Verifies the credential against the user's password. Returns `None` if the credential is wrong or
+    /// absent.
     pub fn verify(&self, password: &Secret) -> Option<Accepted> {
         let password = password.expose();
         let plain = |right: bool| {

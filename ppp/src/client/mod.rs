@@ -1,7 +1,9 @@
-//! The calling side of a link: a subscriber's router that dials in, proves who it is and takes the address that it is given.
+//! A minimal PPP client for test calls. Like a subscriber's router, it negotiates LCP, authenticates and
+//! accepts the assigned address.
 //!
-//! It is one more user of the automaton, with the other half of PAP and CHAP. Nothing of a client is kept in a table, so no gate
-//! holds anything back. It takes no proof from the server and asks for no DNS servers: it is there for a test call.
+//! The client uses the same automaton as the server, with the client side of PAP and CHAP. Its state is not
+//! stored in a session table, so its output never waits for a commit. It requests neither authentication from
+//! the server nor DNS servers.
 
 #[cfg(test)]
 mod tests;
@@ -27,49 +29,49 @@ use crate::packet::{HEADER, Packet};
 use crate::random::{Random, Seed};
 use crate::secret::Secret;
 
-/// With what IPCP begins.
+/// The initial IPCP configuration, with no addresses.
 const NO_ADDRESS: IpcpConfig = IpcpConfig {
     local: Ipv4Addr::UNSPECIFIED,
     peer: Ipv4Addr::UNSPECIFIED,
     dns: [None; 2],
 };
 
-/// What a client tells its owner; drained after every input.
+/// An event that a [`Client`] reports to the application. Drain the events after every input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientEvent {
-    /// A frame for the server. PAP's holds the password.
+    /// A frame to send to the server. A PAP frame contains the password.
     Frame(Secret),
     /// LCP is open.
     LinkUp,
-    /// The server believes this proof, or wanted none.
+    /// Authentication succeeded with this method. `None` if the server requested no authentication.
     Authenticated(Option<AuthMethod>),
-    /// IPv4 may flow.
+    /// IPCP is open.
     Ipv4 {
-        /// The address that the server gave.
+        /// The address that the server assigned to the client.
         own: Ipv4Addr,
-        /// Its own, if it told.
+        /// The server's address, if the server sent it.
         server: Option<Ipv4Addr>,
     },
-    /// IPv6 may flow, with this identifier of ours.
+    /// IPV6CP is open, with this local interface identifier.
     Ipv6(InterfaceId),
-    /// It cannot go on; all that is left is to hang up. Said once.
+    /// The link has failed, and the application should hang up. Reported only once.
     Failed(ClientFailure),
-    /// The link is over.
+    /// The link has ended.
     Closed,
 }
 
-/// Why a client cannot go on.
+/// The reason why a client's link failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientFailure {
-    /// The server does not believe the proof; its text, any octets at all.
+    /// The server rejected the credentials with this message, which may contain any bytes.
     Refused(Vec<u8>),
-    /// MS-CHAPv2: the server does not know the password itself.
+    /// With MS-CHAPv2, the server did not prove that it has the password.
     ServerUnproven,
-    /// Anything else.
+    /// Any other failure of the link.
     Link(Cause),
 }
 
-/// One protocol of the link with its options.
+/// The negotiator and options of one control protocol.
 #[derive(Debug)]
 struct Layer<O> {
     negotiator: Negotiator,
@@ -93,7 +95,7 @@ impl<O: OptionHandling> Layer<O> {
         (result, run.effects)
     }
 
-    /// A new one, started.
+    /// Creates a layer and starts its negotiation.
     fn start(id: u8, options: O, now: Duration, config: &LinkConfig) -> (Self, Vec<Effect>) {
         let mut layer = Self {
             negotiator: Negotiator::new(id),
@@ -129,7 +131,7 @@ impl<O: OptionHandling> Layer<O> {
     }
 }
 
-/// See the module.
+/// A PPP client that authenticates to a server and negotiates IPv4, IPv6 and optionally MPPE. It does no I/O.
 #[derive(Debug)]
 pub struct Client {
     config: LinkConfig,
@@ -142,7 +144,7 @@ pub struct Client {
     /// Starts with the server's first CCP packet.
     ccp: Option<Layer<MppeOptions>>,
     accepts_mppe: bool,
-    /// The server has said something in LCP.
+    /// Whether any LCP packet has been received from the server.
     heard: bool,
     failed: bool,
     closed: bool,
@@ -150,7 +152,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins LCP.
+    /// Creates a client and starts LCP negotiation.
     pub fn dial(now: Duration, login: Login, seed: impl Into<Seed>) -> Self {
         let config = LinkConfig {
             auth: Vec::new(),
@@ -183,7 +185,7 @@ impl Client {
         client
     }
 
-    /// Agrees to MPPE if the server requests it. The owner must then encrypt with [`Self::mppe_keys`].
+    /// Accepts MPPE if the server requests it. The application must then encrypt with [`Self::mppe_keys`].
     pub fn accept_mppe(&mut self) {
         self.accepts_mppe = true;
     }
@@ -201,7 +203,7 @@ impl Client {
         self.events.pop_front()
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// Returns the time at which [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let deadlines = [
             self.lcp.negotiator.deadline(),
@@ -213,7 +215,7 @@ impl Client {
         deadlines.into_iter().flatten().min().filter(|_| !self.closed)
     }
 
-    /// Repeats what was not answered.
+    /// Runs the expired timers, which retransmit unanswered packets.
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.closed {
             return;
@@ -238,9 +240,9 @@ impl Client {
         }
     }
 
-    /// Ends the link: a Terminate-Request, and [`ClientEvent::Closed`] once that is answered or given up.
+    /// Sends a Terminate-Request. [`ClientEvent::Closed`] follows when the request is answered or times out.
     pub fn hang_up(&mut self, now: Duration) {
-        // Whatever happens from now on is no failure.
+        // Suppress failure events from now on.
         self.failed = true;
         if !self.closed {
             let ((), effects) = self.lcp.run(now, &self.config, |lcp, options, run| {
@@ -250,7 +252,7 @@ impl Client {
         }
     }
 
-    /// A frame of the server. User data is the owner's business.
+    /// Handles a control frame from the server. The application handles user data.
     pub fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>) {
         let Ok(packet) = Packet::parse_control(frame.information) else {
             return;
@@ -281,7 +283,7 @@ impl Client {
             (protocol::IPV6CP, _, _, Some(layer)) => {
                 let (fatal, effects) = layer.handle_packet(now, &self.config, &packet);
                 self.carry_out(now, protocol::IPV6CP, effects);
-                // IPv4 is enough.
+                // If IPV6CP fails, continue with IPv4 only.
                 self.ipv6cp.take_if(|_| fatal.is_some());
             }
             (protocol::CCP, Some(supplicant), Some(_), _)
@@ -289,7 +291,8 @@ impl Client {
             {
                 self.handle_ccp(now, &packet);
             }
-            // Before the network phase all else is discarded (RFC 1661 §3.5).
+            // Other protocols are rejected only in the network phase, and discarded before it
+            // (RFC 1661 §3.5).
             (number, _, Some(_), _) if protocol::is_network_control(number) => self.reject(frame),
             _ => {}
         }
@@ -300,13 +303,13 @@ impl Client {
             Some(layer) => (layer, Vec::new()),
             None => Layer::start(self.random.octet(), MppeOptions, now, &self.config),
         };
-        // Without agreement, the server decides whether the link goes on.
+        // If CCP fails, the server decides whether the link continues.
         effects.extend(layer.handle_packet(now, &self.config, packet).1);
         self.ccp = Some(layer);
         self.carry_out(now, protocol::CCP, effects);
     }
 
-    /// Protocol-Reject (RFC 1661 §5.7).
+    /// Sends a Protocol-Reject (RFC 1661 §5.7).
     fn reject(&mut self, frame: &Frame<'_>) {
         let mut data = [&frame.protocol.to_be_bytes(), frame.information].concat();
         data.truncate(usize::from(DEFAULT_MRU) - HEADER);
@@ -394,7 +397,7 @@ impl Client {
                     let id = self.ipv6cp.as_ref().map(|layer| layer.options.config().local);
                     self.events.extend(id.map(ClientEvent::Ipv6));
                 }
-                // Negotiated anew, or done without.
+                // Nothing to report: the protocol is renegotiated, or the link continues without it.
                 (_, Effect::Up | Effect::Down | Effect::Finished { .. }) => {}
             }
         }
@@ -414,7 +417,7 @@ impl Client {
         match progress {
             Progress::Nothing => {}
             Progress::Say => self.say(),
-            // Some servers say so twice.
+            // Some servers send the success reply twice.
             Progress::Accepted if self.ipcp.is_some() => {}
             Progress::Accepted => self.enter_network(now),
             Progress::Refused(text) => self.fail(ClientFailure::Refused(text)),
@@ -426,7 +429,7 @@ impl Client {
         }
     }
 
-    /// Says, perhaps again, what proves who we are.
+    /// Sends or retransmits the PAP request or CHAP response.
     fn say(&mut self) {
         let Some(supplicant) = &self.supplicant else {
             return;
@@ -444,7 +447,7 @@ impl Client {
         let (ipcp, effects) = Layer::start(id, CallerIpcp::new(&NO_ADDRESS, None), now, &self.config);
         self.ipcp = Some(ipcp);
         self.carry_out(now, protocol::IPCP, effects);
-        // The universal bit is clear in an identifier that was made up (RFC 5072 §4.1).
+        // A random identifier must have the universal bit clear (RFC 5072 §4.1).
         let [first, rest @ ..] = self.random.word().to_be_bytes();
         let [a, b, c] = rest;
         let options = Ipv6cpOptions::new(Ipv6cpConfig {

@@ -1,4 +1,4 @@
-//! The client against the server of this crate.
+//! Tests the PPP client against this crate's server.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ fn client() -> Client {
     Client::dial(START, login, 1)
 }
 
-/// A server and a client on a line that loses nothing.
+/// A server and a client, connected without packet loss.
 struct Line {
     now: Duration,
     server: Link,
     client: Client,
-    /// What the server knows as the password.
+    /// The password that the server expects.
     password: Secret,
     with_ipv6: bool,
-    /// All but frames.
+    /// The client's events, except frames.
     events: Vec<ClientEvent>,
 }
 
@@ -46,7 +46,7 @@ impl Line {
         }
     }
 
-    /// Until both have nothing more to say now.
+    /// Exchanges frames until neither side has any output left.
     fn settle(&mut self) -> &[ClientEvent] {
         loop {
             let mut is_quiet = true;

@@ -1,19 +1,20 @@
-//! Whether the peer of an open link is still there: LCP Echo (RFC 1661 §5.8).
+//! Detects a dead peer on an open link with LCP echoes (RFC 1661 §5.8).
 //!
-//! An echo goes out when nothing was heard for an interval. The first one falls anywhere in the first interval, by the
-//! link's seed, so that a hundred thousand links taken over at once do not beat in step.
+//! An Echo-Request is sent when nothing has been received for one interval. The first one is sent at a random
+//! time within the first interval, so that 100,000 links restored in one failover do not send their echoes
+//! simultaneously.
 
 use std::time::Duration;
 
 use crate::link::LinkConfig;
 use crate::random::Random;
 
-/// What a due echo asks for.
+/// The action to take when the keepalive timer expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     Nothing,
     SendEcho,
-    /// Too many went unanswered.
+    /// Too many echoes went unanswered.
     Dead,
 }
 
@@ -21,28 +22,28 @@ pub(crate) enum Due {
 pub(crate) struct Keepalive {
     due: Option<Duration>,
     unanswered: u32,
-    /// A sign of life was asked for out of turn.
+    /// A running liveness check that was requested outside the regular schedule.
     probe: Option<Probe>,
-    /// The last sign of life.
+    /// The time of the last frame from the peer.
     heard: Option<Duration>,
-    /// The peer does not know Echo-Request.
+    /// Whether the peer has sent a Code-Reject for Echo-Request.
     refused: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Probe {
-    /// The end of the wait.
+    /// The peer is declared dead if nothing arrives by this time.
     until: Duration,
-    /// When it is asked again: a single packet may get lost.
+    /// The time of the next Echo-Request. Several are sent, because one may be lost.
     again: Duration,
     pause: Duration,
 }
 
-/// Echo-Requests of one probe.
+/// Number of Echo-Requests per liveness probe.
 const PROBE_ECHOES: u32 = 3;
 
 impl Keepalive {
-    /// The link has opened.
+    /// Schedules the first echo when the link opens.
     pub(crate) fn start(&mut self, now: Duration, config: &LinkConfig, random: &mut Random) {
         if self.due.is_some() || self.refused || config.echo_interval.is_zero() {
             return;
@@ -51,7 +52,7 @@ impl Keepalive {
         self.due = Some(now + config.echo_interval.mul_f64(phase));
     }
 
-    /// The link is open no more.
+    /// Stops the echoes when the link is no longer open.
     pub(crate) fn stop(&mut self) {
         *self = Self {
             refused: self.refused,
@@ -59,7 +60,7 @@ impl Keepalive {
         };
     }
 
-    /// The peer rejects Echo-Request: nothing is to be learnt this way.
+    /// Disables the echoes, because the peer rejects Echo-Request.
     pub(crate) fn refuse(&mut self) {
         self.refused = true;
         self.stop();
@@ -70,7 +71,7 @@ impl Keepalive {
         self.due.into_iter().chain(probe).min()
     }
 
-    /// An echo goes out now, whenever the next one would be due.
+    /// Starts an immediate liveness check with the given timeout. The caller sends the first Echo-Request.
     pub(crate) fn probe(&mut self, now: Duration, patience: Duration) {
         let pause = patience / PROBE_ECHOES;
         self.probe.get_or_insert(Probe {
@@ -80,7 +81,7 @@ impl Keepalive {
         });
     }
 
-    /// Anything from the peer is a sign of life.
+    /// Records a received frame. Any frame shows that the peer is alive.
     pub(crate) fn note_received(&mut self, now: Duration) {
         self.heard = Some(now);
         self.unanswered = 0;
@@ -102,7 +103,7 @@ impl Keepalive {
             Some(due) if now >= due => {}
             Some(_) | None => return Due::Nothing,
         }
-        // Whoever was heard within the interval need not be asked yet.
+        // Postpone the echo if a frame arrived within the last interval.
         if let Some(heard) = self
             .heard
             .take()

@@ -1,8 +1,8 @@
-//! The options of LCP (RFC 1661 §6).
+//! LCP option negotiation: MRU, authentication protocol and magic number (RFC 1661 §6).
 //!
-//! We ask for our MRU, for authentication and for a magic number. Of the peer's options we take MRU, ACCM (which means
-//! nothing inside L2TP), magic number, PFC and ACFC, and authentication where we have dialled in; everything else, multilink above all, is
-//! rejected.
+//! The local side requests these three options. From the peer it accepts MRU, ACCM (which has no effect
+//! inside L2TP), magic number, PFC and ACFC, and in the client role also authentication. All other options
+//! are rejected, notably multilink.
 
 use crate::auth::AuthMethod;
 use crate::cause::Cause;
@@ -12,24 +12,26 @@ use crate::negotiator::{Answer, OptionHandling};
 use crate::packet::ConfigOption;
 use crate::random::Random;
 
-/// The MRU of a peer that names none, and what everyone must be able to receive (RFC 1661 §6.1).
+/// The MRU if none is negotiated. Every implementation must be able to receive this size (RFC 1661 §6.1).
 pub(crate) const DEFAULT_MRU: u16 = 1500;
 
-/// The smallest MRU worth agreeing on.
+/// The smallest acceptable MRU.
 pub(crate) const MIN_MRU: u16 = 128;
 
-/// How many Configure-Requests with our own magic number are taken for chance; the next one is a loop.
+/// Number of Configure-Requests with the local magic number that are treated as coincidence. One more means
+/// that the link is looped back.
 const LOOP_ROUNDS: u32 = 4;
 
-/// What one side has asked for and the other acknowledged.
+/// The LCP options that one side requested and the other side acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Side {
     pub(crate) mru: u16,
-    /// 0 for none.
+    /// The magic number, or 0 if there is none.
     pub(crate) magic: u32,
     pub(crate) pfc: bool,
     pub(crate) acfc: bool,
-    /// How it wants the other side to prove who that is. Of ours, the wish stands in [`LcpOptions`].
+    /// The authentication method that this side requires. Set only for the peer: the local methods are in
+    /// [`LcpOptions`].
     pub(crate) auth: Option<AuthMethod>,
 }
 
@@ -45,16 +47,17 @@ impl Default for Side {
     }
 }
 
-/// The options of LCP on one link.
+/// The LCP negotiation state of one link.
 #[derive(Debug)]
 pub(crate) struct LcpOptions {
     random: Random,
-    /// Our own, as we ask for them. MRU `DEFAULT_MRU` and magic 0 are left out of the request.
+    /// The locally requested options. Requests omit a magic number of 0, and omit the MRU unless `send_mru`
+    /// is set.
     ours: Side,
     send_mru: bool,
-    /// Authentication protocols that the peer has not refused yet; the first is asked for.
+    /// The authentication protocols that the peer has not refused yet. The first one is requested.
     auth: Vec<AuthMethod>,
-    /// We have dialled in, and can prove who we are.
+    /// Whether the link is in the client role, and can therefore authenticate itself.
     calls: bool,
     peer: Side,
     loops: u32,
@@ -80,7 +83,7 @@ impl LcpOptions {
         }
     }
 
-    /// Options of a link that is open already.
+    /// Creates the state for a link whose LCP is already open.
     pub(crate) fn agreed(
         config: &LinkConfig,
         random: Random,
@@ -97,7 +100,7 @@ impl LcpOptions {
         }
     }
 
-    /// Forgets what was agreed: everything is asked for anew, with a new magic number.
+    /// Discards the negotiated values and picks a new magic number, to prepare a renegotiation.
     pub(crate) fn reset(&mut self, config: &LinkConfig) {
         *self = Self::new(config, self.random.fork());
     }
@@ -110,7 +113,7 @@ impl LcpOptions {
         self.peer
     }
 
-    /// The protocol by which the peer is to authenticate.
+    /// Returns the protocol with which the peer must authenticate.
     pub(crate) fn auth(&self) -> Option<AuthMethod> {
         self.auth.first().copied()
     }
@@ -156,8 +159,8 @@ impl LcpOptions {
         }
     }
 
-    /// The peer prefers another protocol: the first of those that it names (RFC 1661 §5.3 lets it name several) that
-    /// policy allows, else the next that policy allows.
+    /// Selects another authentication protocol after a Nak. The first allowed protocol that the peer proposes
+    /// is used (RFC 1661 §5.3 permits several proposals), or else the next allowed protocol.
     fn change_auth(&mut self, proposals: &[&ConfigOption]) -> Result<(), Cause> {
         let Some(refused) = self.auth() else {
             return Ok(());
@@ -179,7 +182,7 @@ impl LcpOptions {
     }
 }
 
-/// What one option of the peer deserves.
+/// The reply to a single option of the peer.
 enum Opinion {
     Ack,
     Nak(ConfigOption),
@@ -191,7 +194,7 @@ fn nak(kind: u8, value: impl Into<Vec<u8>>) -> Opinion {
 }
 
 impl LcpOptions {
-    /// What the peer has asked for, as it would ask again.
+    /// Rebuilds the options of the peer's Configure-Request from the negotiated values.
     pub(crate) fn peer_request(&self) -> Vec<ConfigOption> {
         let Side {
             mru,
@@ -260,13 +263,14 @@ impl OptionHandling for LcpOptions {
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         for option in options {
             match option.kind {
-                // A peer that is never content with a value gets none.
+                // Omit the option if the peer keeps sending Naks for it.
                 lcp_option::MRU if exhausted => self.send_mru = false,
                 lcp_option::MRU => self.adopt_mru(option),
                 lcp_option::MAGIC_NUMBER if exhausted => self.ours.magic = 0,
-                // Whatever it suggests, perhaps our own Nak come back: a new one tells a loop from chance.
+                // Ignore the suggested value, which may be our own Nak looped back. A new random number
+                // distinguishes a loop from a coincidence.
                 lcp_option::MAGIC_NUMBER => self.ours.magic = self.random.magic(),
-                // Authentication: below. Else something it would like to hear from us; it can do without.
+                // Authentication is handled below. Other options that the peer suggests are ignored.
                 _ => {}
             }
         }

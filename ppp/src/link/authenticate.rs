@@ -1,4 +1,5 @@
-//! The authentication phase (RFC 1661 §3.5).
+//! The authentication phase in the server role (RFC 1661 §3.5): passes the peer's credentials to the
+//! application and acts on the result.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::packet::Packet;
 use crate::proxy::Proxy;
 
 impl Machine {
-    /// LCP is open: the peer's turn to say who it is. Where no protocol is asked for, policy decides without a name.
+    /// Starts authentication after LCP has opened. If no method was negotiated, the application gets a
+    /// request without a name or credential.
     pub(super) fn authenticate(&mut self, now: Duration, shared: &mut Shared) {
         self.phase = Phase::Authenticate;
         if shared.config.calling.is_some() {
@@ -29,7 +31,8 @@ impl Machine {
         }
     }
 
-    /// LCP stands as the LAC left it; so does authentication, if all of it is there.
+    /// Starts authentication after proxy LCP was accepted. Uses the LAC's proxy authentication if it is
+    /// complete.
     pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut Shared) {
         let method = self.options.auth();
         match method.and_then(|method| proxy.authentication(method).map(|heard| (method, heard))) {
@@ -47,7 +50,7 @@ impl Machine {
         }
     }
 
-    /// Has somebody judged who proves nothing.
+    /// Asks the application to authorize a peer that presents no credential.
     pub(super) fn submit_unproven(&mut self, name: Vec<u8>, shared: &mut Shared) {
         let credential = Credential::None;
         self.submit(Box::new(AuthRequest { name, credential }), shared);

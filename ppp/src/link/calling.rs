@@ -1,4 +1,5 @@
-//! Where we have dialled in: we prove who we are, and the peer may ask again at any time (RFC 1994 §4.1).
+//! The authentication phase in the client role: sends the local credentials. The peer may send a new
+//! challenge at any time (RFC 1994 §4.1).
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::frame::Frame;
 use crate::packet::Packet;
 
 impl Machine {
-    /// LCP is open: the peer may want to know who we are.
+    /// Starts authenticating to the peer after LCP has opened, if the peer requires it.
     pub(super) fn prove(&mut self, now: Duration, shared: &mut Shared) {
         match self.options.peer().auth {
             Some(method) => {
@@ -21,7 +22,7 @@ impl Machine {
         }
     }
 
-    /// What we get there is for our owner to say.
+    /// Asks the application for the link's network configuration, once the peer has accepted the login.
     fn let_in(&mut self, shared: &mut Shared) {
         let calling = shared.config.calling.as_ref();
         let peer = calling.map(|calling| calling.peer.clone());
@@ -60,10 +61,10 @@ impl Machine {
         let refused = match progress {
             Progress::Nothing => return,
             Progress::Say => return self.say_proof(shared),
-            // Some servers say so twice, and on an open line it is no news.
+            // Ignore a duplicate success reply, which some servers send, and a success reply on an open link.
             Progress::Accepted if self.phase != Phase::Authenticate || self.judging.is_some() => return,
             Progress::Accepted => return self.let_in(shared),
-            // Who is content with an open line need not say so.
+            // An open link stays up if the server does not confirm a re-authentication.
             Progress::GiveUp if self.phase == Phase::Network => return self.supplicant = None,
             Progress::GiveUp => return self.close(now, Cause::AuthTimeout(Some(method)), shared),
             Progress::Refused(text) => text,
@@ -73,7 +74,7 @@ impl Machine {
         self.close(now, Cause::AuthFailed(Some(method)), shared);
     }
 
-    /// Says, perhaps again, what proves who we are.
+    /// Sends or retransmits the PAP request or CHAP response.
     fn say_proof(&self, shared: &mut Shared) {
         let Some(supplicant) = &self.supplicant else {
             return;

@@ -1,4 +1,4 @@
-//! What the links of one profile have in common.
+//! PPP link settings: MRU, authentication methods, timers and retry limits.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -10,38 +10,38 @@ use crate::auth::{AuthMethod, Login};
 pub struct LinkConfig {
     /// The MRU that we ask for, in octets.
     pub mru: u16,
-    /// How the peer may authenticate, the most wanted first. Empty: it need not.
+    /// The allowed authentication methods, in order of preference. If empty, the peer need not authenticate.
     pub auth: Vec<AuthMethod>,
     /// Our name in CHAP challenges.
     pub local_name: Vec<u8>,
-    /// The first restart period; it doubles up to 3 s (RFC 1661 §4.6, whose default is 3 s from the start).
+    /// The initial restart timer, which doubles up to 3 s. The default of RFC 1661 §4.6 is a constant 3 s.
     pub restart: Duration,
-    /// Configure-Requests sent without a valid answer; CHAP challenges likewise.
+    /// Maximum number of Configure-Requests, or CHAP challenges, sent without a valid reply.
     pub max_configure: u32,
-    /// Terminate-Requests sent without an answer.
+    /// Maximum number of Terminate-Requests sent without a reply.
     pub max_terminate: u32,
-    /// Configure-Naks sent before they become Rejects, and taken before the option is given up.
+    /// Number of Configure-Naks sent before they become Rejects, and received before the option is abandoned.
     pub max_failure: u32,
-    /// Between LCP echoes on an open link; zero sends none.
+    /// The interval between LCP echoes on an open link. Zero disables them.
     pub echo_interval: Duration,
-    /// Echoes without a sign of life after which the peer is dead.
+    /// Number of unanswered echoes after which the peer is declared dead.
     pub echo_failures: u32,
-    /// From the start, or from the end of an open phase, until a network protocol is open.
+    /// The time limit for opening a network protocol, from the start of the link or of a renegotiation.
     pub setup_timeout: Duration,
-    /// Whether what the LAC negotiated for us may stand (RFC 2661 §4.4.5).
+    /// Whether the LAC's proxy LCP and proxy authentication may be used (RFC 2661 §4.4.5).
     pub accept_proxy: bool,
-    /// We have dialled in: the peer is the server, and asks who we are.
+    /// If set, the link has the client role and authenticates itself to the peer.
     pub calling: Option<Calling>,
 }
 
-/// Who we are where we have dialled in.
+/// The settings of a link in the client role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calling {
-    /// What convinces the peer.
+    /// The credentials to send to the peer.
     pub login: Login,
-    /// The address that we must have; `None`: the one that the peer gives us.
+    /// The required local address. With `None`, the address that the peer assigns is used.
     pub address: Option<Ipv4Addr>,
-    /// The name by which the link's row has the peer.
+    /// The name under which the peer is recorded in the link's row.
     pub peer: Vec<u8>,
 }
 

@@ -1,4 +1,5 @@
-//! Echo-Request, Echo-Reply and Discard-Request (RFC 1661 §5.8, §5.9), which need no machine: the row suffices.
+//! Handles LCP Echo-Request, Echo-Reply and Discard-Request (RFC 1661 §5.8, §5.9). They need only the link's
+//! row, not the negotiation state machine.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::packet::{HEADER, Packet};
 /// Octets of magic number before the data of an echo.
 const MAGIC: usize = 4;
 
-/// An Echo-Request taken apart.
+/// A parsed Echo-Request.
 struct Echo<'a> {
     id: u8,
     magic: u32,
@@ -40,7 +41,8 @@ impl Link {
                 peer,
             ),
             code::ECHO_REPLY => {
-                // Whatever its number: routers answer with stale, mirrored and invented ones for ever, and they are there.
+                // Any reply shows that the peer is alive. Some routers always reply with a stale, mirrored or
+                // arbitrary magic number.
                 if magic != 0 && peer.magic != 0 && magic != peer.magic {
                     self.shared.outputs.count(Counter::ForeignMagic);
                 }
@@ -50,8 +52,8 @@ impl Link {
         }
     }
 
-    /// A request with our own magic number is our own, come back. One with a number that is neither the peer's nor
-    /// none is not for this link.
+    /// Replies to an Echo-Request. A request with the local magic number is dropped as looped back. A request
+    /// with a nonzero number other than the peer's is dropped as belonging to another link.
     fn answer_echo(&mut self, now: Duration, echo: Echo<'_>, ours: Side, peer: Side) {
         let Echo { id, magic, data } = echo;
         if magic != 0 && magic == ours.magic {
@@ -72,7 +74,8 @@ impl Link {
         self.shared.outputs.send(protocol::LCP, &packet);
     }
 
-    /// Asks the peer at once for a sign of life. Without any within `patience` the link is dead.
+    /// Sends an Echo-Request immediately. The link ends if nothing arrives from the peer within the timeout
+    /// `patience`.
     pub fn probe(&mut self, now: Duration, patience: Duration) {
         if self.agreed().is_none() {
             return;
@@ -86,7 +89,8 @@ impl Link {
         self.shared.send_lcp(code::ECHO_REQUEST, &magic.to_be_bytes());
     }
 
-    /// A dead peer hears nothing, so nothing is said and nothing needs a commit but the end of the session itself.
+    /// Runs the keepalive timer. If the peer is dead, the link ends without sending anything, so only the end
+    /// of the session needs a commit.
     pub(super) fn handle_echo_timeout(&mut self, now: Duration) {
         match self.shared.keepalive.handle_timeout(now, &self.shared.config) {
             Due::Nothing => {}
@@ -97,7 +101,7 @@ impl Link {
         }
     }
 
-    /// Both sides of LCP, if it is open.
+    /// Returns the local and the peer's LCP parameters, if LCP is open.
     fn agreed(&self) -> Option<(Side, Side)> {
         match (&self.machine, &self.shared.row) {
             (Some(machine), _) => machine.agreed(),
@@ -108,7 +112,7 @@ impl Link {
 }
 
 impl OpenLink {
-    /// Our side of LCP and the peer's.
+    /// Returns the local and the peer's LCP parameters.
     pub(super) fn sides(&self) -> (Side, Side) {
         let ours = Side {
             mru: self.local_mru,

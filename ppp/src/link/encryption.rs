@@ -1,8 +1,9 @@
-//! The step between authentication and the network protocols, in which CCP negotiates MPPE.
+//! Negotiates MPPE with CCP, after authentication and before the network protocols.
 //!
-//! The network protocols start only when CCP is decided. The first row of an open link therefore already says whether the
-//! link is encrypted, no IP packet can pass before that, and CCP needs no commit of its own. The decision holds until LCP is
-//! negotiated again: a second CCP negotiation would start the same key stream again, so it ends the link.
+//! The network protocols start only when CCP has succeeded or failed. The first row of an open link therefore
+//! already records whether the link is encrypted, no IP packet can pass before that, and CCP needs no commit
+//! of its own. The result holds until LCP is renegotiated. A second CCP negotiation would reuse the key
+//! stream, so it ends the link.
 
 use std::time::Duration;
 
@@ -20,13 +21,13 @@ use crate::packet::{Packet, encode_options};
 /// Restart periods without a CCP packet after which a link with optional MPPE continues without it.
 const SILENT_PERIODS_MAX: u8 = 3;
 
-/// What a link knows about MPPE. Links without MPPE have none.
+/// The MPPE state of a link. Only links that use MPPE have it.
 #[derive(Debug, Default)]
 pub(super) struct Encryption {
     mode: Mode,
     keys: Option<Keys>,
     status: Status,
-    /// Until then, a Configure-Request may be a late copy of one from the negotiation.
+    /// Until this time, a Configure-Request may be a delayed duplicate from the negotiation.
     copies_until: Duration,
 }
 
@@ -36,7 +37,8 @@ pub(super) struct Ccp {
     negotiator: Negotiator,
     /// The network protocols that start afterwards.
     ncps: Vec<NcpConfig>,
-    /// The peer's newest Configure-Request for each of them. Without these, the peer would wait for its restart timer.
+    /// The peer's latest Configure-Request for each network protocol, replayed after CCP. Otherwise setup
+    /// would wait for the peer's retransmission.
     early: Vec<(Ncp, Vec<u8>)>,
     has_peer_spoken: bool,
     /// Restart periods that have ended since the peer's last CCP packet.
@@ -44,8 +46,8 @@ pub(super) struct Ccp {
 }
 
 impl Link {
-    /// Has the link negotiate MPPE after the next [`Self::verdict`] that accepts the peer. A link that has dialled in takes
-    /// the keys from its own MS-CHAPv2 Response instead of `keys`.
+    /// Makes the link negotiate MPPE after the next [`Self::verdict`] that accepts the peer. A link in the
+    /// client role derives the keys from its own MS-CHAPv2 Response and ignores `keys`.
     pub fn request_mppe(&mut self, mode: Mode, keys: Option<Keys>) {
         let supplicant = self
             .machine
@@ -61,12 +63,12 @@ impl Link {
         });
     }
 
-    /// Tells a link from [`Self::resume`] that it has negotiated MPPE.
+    /// Marks a link from [`Self::resume`] as having negotiated MPPE.
     pub fn resume_mppe(&mut self) {
         self.shared.encryption.get_or_insert_default().status = Status::On;
     }
 
-    /// How far the link has come with MPPE.
+    /// Returns the status of the MPPE negotiation.
     pub fn mppe_status(&self) -> Status {
         self.shared.mppe_status()
     }
@@ -106,7 +108,8 @@ impl Ccp {
         self.negotiator.deadline()
     }
 
-    /// Keeps a packet of a network protocol for later. Returns `false` if the peer may not use that protocol.
+    /// Buffers an NCP Configure-Request until CCP has finished. Returns `false` if the peer may not use that
+    /// protocol.
     pub(super) fn keep_early(&mut self, ncp: Ncp, packet: &[u8]) -> bool {
         let is_granted = self.ncps.iter().any(|config| config.ncp() == ncp);
         if is_granted && packet.first() == Some(&code::CONFIGURE_REQUEST) {
@@ -152,20 +155,20 @@ impl Machine {
         };
         (ccp.has_peer_spoken, ccp.silent_periods) = (true, 0);
         self.run_ccp(now, shared, |negotiator, run| match packet.code {
-            // Windows answers this way if it may not encrypt.
+            // Windows sends a Terminate-Request if it is not allowed to encrypt.
             code::TERMINATE_REQUEST => {
                 negotiator.handle_packet(&packet, &mut MppeOptions, run)?;
                 Err(Trouble::Fatal(GIVEN_UP))
             }
-            // The automaton would repeat the request after a Terminate-Ack, with which a closed CCP answers, and after a Reject or
-            // an Ack with changed bits. Our request never changes, so the answer would not either.
+            // Fail immediately on a Terminate-Ack (the reply of a closed CCP), a Reject, or an Ack with
+            // changed bits. The automaton would retransmit the same request, and get the same reply.
             code::TERMINATE_ACK | code::CONFIGURE_REJECT => Err(Trouble::Fatal(GIVEN_UP)),
             code::CONFIGURE_ACK if !has_our_options(&packet) => Err(Trouble::Fatal(GIVEN_UP)),
             _ => negotiator.handle_packet(&packet, &mut MppeOptions, run),
         });
     }
 
-    /// The peer has sent a Protocol-Reject for CCP.
+    /// Handles the peer's Protocol-Reject for CCP.
     pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut Shared) {
         if self.ccp.is_some() {
             self.give_up_mppe(now, Status::Refused, shared);

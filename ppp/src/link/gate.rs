@@ -1,14 +1,14 @@
-//! The commit gate: the peer sees nothing of a change into or out of open before the session table holds it.
+//! Holds back packets that open or close a protocol until the session table has committed the change.
 //!
-//! The row that the table *should* hold follows from the state of the machine; the row that it *does* hold is known
-//! from what was accepted. Where they differ a commit is on its way, one at a time, be it that several protocols open or
-//! close. Only where they agree may what waits for them happen:
+//! The desired row is derived from the state machine. If it differs from the committed row, a commit is
+//! requested. Only one commit is in flight at a time, even if several protocols open or close. A held event
+//! is released when the committed row allows it:
 //!
-//! | waits | until the row |
+//! | Held event | Released when the committed row |
 //! |---|---|
-//! | the peer's NCP Configure-Request that we acknowledge | has the protocol, with this very request; the others do not matter |
-//! | whatever takes an NCP out of Opened | lacks the protocol |
-//! | whatever takes LCP out of Opened | is void |
+//! | An acceptable NCP Configure-Request | has that protocol with exactly this request, regardless of other protocols |
+//! | An event that takes an NCP out of Opened | no longer has that protocol |
+//! | An event that takes LCP out of Opened | has been removed |
 
 use std::time::Duration;
 
@@ -29,9 +29,9 @@ pub(super) struct InFlight {
 pub(super) enum Together {
     #[default]
     No,
-    /// It may wait for this long.
+    /// The commit may wait for this long. The wait has not started yet.
     Within(Duration),
-    /// It waits until this time.
+    /// The commit waits until this time.
     Until(Duration),
 }
 
@@ -45,7 +45,7 @@ impl Together {
 }
 
 impl Machine {
-    /// The table holds what was proposed; [`Self::settle`] sees what may happen now.
+    /// Records that the pending row is committed. [`Self::settle`] then releases the held events.
     pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut Shared) {
         let Some(in_flight) = self.in_flight.take_if(|in_flight| in_flight.serial == serial) else {
             return;
@@ -53,7 +53,8 @@ impl Machine {
         shared.row = in_flight.row;
     }
 
-    /// Brings the row and the machine together. Each turn of the loop consumes something that waited.
+    /// Releases held events, and requests a commit if the desired row differs from the committed one. The
+    /// loop ends because each iteration consumes a held event.
     pub(super) fn settle(&mut self, now: Duration, shared: &mut Shared) {
         if self.together.deadline().is_some_and(|until| now >= until) {
             self.together = Together::No;
@@ -61,7 +62,8 @@ impl Machine {
         while !shared.finished && self.in_flight.is_none() {
             let desired = self.desired_row(shared);
             if desired.as_ref() != shared.row.as_deref() {
-                // What the table holds of one protocol does not wait for what it is to hold of another.
+                // A protocol whose state is already committed does not wait for the commit of another
+                // protocol.
                 if desired.is_some() && self.release_ncp(now, shared) {
                     continue;
                 }
@@ -99,7 +101,7 @@ impl Machine {
         self.in_flight = Some(InFlight { serial, row });
     }
 
-    /// What the table should hold.
+    /// Returns the row that the session table should hold for the current state.
     fn desired_row(&self, shared: &Shared) -> Option<OpenLink> {
         if self.leaving.is_some() || self.phase != Phase::Network || self.lcp.state() != State::Opened {
             return None;
@@ -130,7 +132,7 @@ impl Machine {
         })
     }
 
-    /// Lets one thing happen that waited for the row as it is; whether there was one.
+    /// Processes one held event that the committed row allows. Returns whether there was one.
     fn release(&mut self, now: Duration, shared: &mut Shared) -> bool {
         if let Some(leaving) = self.leaving.take() {
             self.follow(now, &leaving, shared);

@@ -1,4 +1,5 @@
-//! The negotiation of a link: LCP and the phases it leads through (RFC 1661 §3.2). Boxed, and gone while a link rests.
+//! The state machine that runs LCP and moves a link through its phases (RFC 1661 §3.2). It is boxed, and
+//! dropped while an open link is idle.
 
 use std::time::Duration;
 
@@ -18,10 +19,11 @@ use crate::negotiator::{Effect, Negotiator, Run, Trouble};
 use crate::packet::{HEADER, Packet};
 use crate::proxy::Proxy;
 
-/// How long an orderly end may take, the commit included, before it is given up for an end without a word.
+/// The time limit for a graceful close, including the commit. After it, the link ends without notifying the
+/// peer.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Phases of a link; Dead is the absence of a machine.
+/// The phases of a link. There is no Dead variant, because a dead link has no state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Establish,
@@ -30,14 +32,14 @@ pub(super) enum Phase {
     Terminate,
 }
 
-/// What takes LCP out of Opened; waits until the row is void.
+/// An event that takes LCP out of Opened. It is held until the removal of the row is committed.
 #[derive(Debug)]
 pub(super) enum Leaving {
-    /// The newest packet of the peer that does.
+    /// The peer's latest packet that takes LCP out of Opened.
     Packet(Vec<u8>),
-    /// The peer rejects LCP itself.
+    /// The peer sent a Protocol-Reject for LCP.
     Rejected,
-    /// We want to end.
+    /// The local side closes the link.
     Close,
 }
 
@@ -47,14 +49,14 @@ pub(super) struct Machine {
     pub(super) lcp: Negotiator,
     pub(super) options: LcpOptions,
     pub(super) auth: Option<Authenticator>,
-    /// Where we have dialled in.
+    /// The authentication state in the client role.
     pub(super) supplicant: Option<Supplicant>,
-    /// The peer has yet to show, by a frame of the network phase, that it has heard how its authentication ended.
+    /// Set until an NCP frame from the peer shows that the authentication reply has arrived.
     pub(super) answer_unconfirmed: bool,
-    /// Serial of the authentication that is being judged.
+    /// The serial of the authentication request that the application is verifying.
     pub(super) judging: Option<u32>,
     pub(super) user: Vec<u8>,
-    /// While MPPE is being negotiated. `ncps` is empty until then.
+    /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
     pub(super) ccp: Option<Ccp>,
     pub(super) ncps: Vec<NcpLayer>,
     pub(super) leaving: Option<Leaving>,
@@ -64,9 +66,9 @@ pub(super) struct Machine {
     close_deadline: Option<Duration>,
     /// Why the link is ending.
     ending: Option<Cause>,
-    /// The peer has said something in LCP.
+    /// Whether any LCP packet has been received from the peer.
     heard_lcp: bool,
-    /// The peer has asked for the end before LCP was open.
+    /// Whether the peer sent a Terminate-Request before LCP was open.
     peer_gave_up: bool,
 }
 
@@ -94,7 +96,7 @@ impl Machine {
         }
     }
 
-    /// Begins, with what the LAC has negotiated if it may stand.
+    /// Starts LCP negotiation, or skips it if the LAC's proxy LCP is acceptable.
     pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut Shared) -> Self {
         let id = shared.random.octet();
         let random = shared.random.fork();
@@ -123,7 +125,7 @@ impl Machine {
         machine
     }
 
-    /// The machine of an open link, from its row.
+    /// Rebuilds the state machine of an open link from its row.
     pub(super) fn open(shared: &mut Shared) -> Self {
         let row = shared
             .row
@@ -155,7 +157,7 @@ impl Machine {
         machine
     }
 
-    /// Whether nothing is going on but an open link.
+    /// Returns whether the link is open, with no negotiation or commit in progress.
     pub(super) fn is_at_rest(&self, shared: &Shared) -> bool {
         self.phase == Phase::Network
             && self.lcp.state() == State::Opened
@@ -166,7 +168,7 @@ impl Machine {
             && self.ncps.iter().all(NcpLayer::is_at_rest)
     }
 
-    /// Both sides of LCP, if it is open.
+    /// Returns the local and the peer's LCP parameters, if LCP is open.
     pub(super) fn agreed(&self) -> Option<(Side, Side)> {
         self.lcp
             .answers_echoes()
@@ -204,7 +206,8 @@ impl Machine {
         self.ncp_timeouts(now, shared);
     }
 
-    /// The link did not open in time. Where the row says "open", or may soon, no frame could leave before it is void.
+    /// Ends a link that did not open in time. If a row exists or a commit is pending, the link ends silently,
+    /// because a Terminate-Request would have to wait for the row's removal.
     fn setup_timed_out(&mut self, now: Duration, shared: &mut Shared) {
         self.setup_deadline = None;
         let cause = match self.phase {
@@ -245,7 +248,8 @@ impl Machine {
                 self.handle_proof(now, frame, shared);
             }
             (protocol::PAP | protocol::CHAP, _) => self.handle_auth(frame, shared),
-            // Before the network phase all else is discarded, known or not (RFC 1661 §3.5).
+            // Before the network phase, all other protocols are discarded, whether supported or not
+            // (RFC 1661 §3.5).
             _ if self.phase != Phase::Network => shared.outputs.count(Counter::WrongPhase),
             (_, Some(ncp)) if self.ncps.iter().any(|layer| layer.ncp() == ncp) => {
                 self.handle_ncp(now, ncp, frame.information, shared);
@@ -262,7 +266,7 @@ impl Machine {
         }
     }
 
-    /// Protocol-Reject (RFC 1661 §5.7), cut to what the peer can take.
+    /// Sends a Protocol-Reject (RFC 1661 §5.7), truncated to the peer's MRU.
     fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut Shared) {
         shared.outputs.count(Counter::UnknownProtocol);
         if !shared.rejections.allow(now) {
@@ -293,8 +297,8 @@ impl Machine {
         self.feed_lcp(now, &packet, shared);
     }
 
-    /// Takes a reason to leave Opened, to be followed as soon as the row is void. Our own wish to end stays, and so does an end that the
-    /// peer wants: what it says behind that is not heard any more (RFC 1661 §4.1, Stopping).
+    /// Holds an event that takes LCP out of Opened until the row is removed. A held local close is never
+    /// replaced. A held termination by the peer is not replaced by a renegotiation (RFC 1661 §4.1, Stopping).
     fn leave(&mut self, reason: Leaving) {
         let stays = match &self.leaving {
             None => false,
@@ -306,7 +310,7 @@ impl Machine {
         }
     }
 
-    /// Why the link is over once this is followed; `None` if it is negotiated anew.
+    /// Returns the cause with which this event ends the link, or `None` if it starts a renegotiation.
     pub(super) fn end_by(&self, leaving: &Leaving) -> Option<Cause> {
         match leaving {
             Leaving::Packet(octets) => {
@@ -329,7 +333,7 @@ impl Machine {
         self.leaving = Some(Leaving::Close);
     }
 
-    /// Ends the link without a word to the peer.
+    /// Ends the link without notifying the peer.
     pub(super) fn abandon(&mut self, cause: Cause, shared: &mut Shared) {
         for layer in &self.ncps {
             if layer.state() == State::Opened {
@@ -339,7 +343,7 @@ impl Machine {
         shared.finish(cause);
     }
 
-    /// The row is void, so LCP may leave Opened now.
+    /// Processes the held event, now that the row is removed and LCP may leave Opened.
     pub(super) fn follow(&mut self, now: Duration, leaving: &Leaving, shared: &mut Shared) {
         if self.lcp.state() == State::Opened && !matches!(leaving, Leaving::Close) {
             let config = shared.config.clone();
@@ -430,7 +434,7 @@ impl Machine {
         result
     }
 
-    /// LCP has left Opened: all that stood on it is gone.
+    /// Resets authentication, CCP and the network protocols after LCP has left Opened.
     fn lcp_down(&mut self, now: Duration, shared: &mut Shared) {
         self.take_ncps_down(now, shared);
         self.ccp = None;

@@ -1,23 +1,24 @@
-//! A PPP link at a network server, from the first Configure-Request to the end.
+//! A PPP link, which runs the phases from the first Configure-Request to termination.
 //!
 //! ```text
 //!              start                 resume (row)
 //!                |                      |
 //!                v      Commit(Open)    v
-//!   Establish -> Authenticate -> Network == open ==> (echoes only: no machine, just the row)
+//!   Establish -> Authenticate -> Network == open ==> (idle: only echoes, no state machine)
 //!       ^                          |        |
-//!       |       Commit(Leave)      |        | anything that negotiates: the machine is rebuilt from the row
+//!       |       Commit(Leave)      |        | any negotiation rebuilds the state machine from the row
 //!       +--------------------------+<-------+
 //!                                  |
 //!                                  v
 //!                              Terminate -> Finished
 //! ```
 //!
-//! While nothing is negotiated an open link is little more than its row, and the row is where it starts again: after a
-//! pause, after a restart of the process, on another node. There is one way to be born.
+//! An idle open link keeps little more than its row, the [`OpenLink`] that the session table stores. The same
+//! code rebuilds the state machine from the row after an idle period, after a process restart and on another
+//! node.
 //!
-//! The commit gate is in [`gate`]: what lets the peer see a network protocol open, or leave open, waits until the
-//! owner of the link has said that the session table holds it.
+//! A packet that opens or closes a network protocol at the peer is held until the application has committed
+//! that change to the session table. [`gate`] implements this.
 
 mod authenticate;
 mod calling;
@@ -55,40 +56,41 @@ use rejections::Rejections;
 
 pub use output::{Counter, OpenLink, OpenNcp, Output, Transition};
 
-/// LCP as it was agreed on, and whose answer is still to be given.
+/// The negotiated LCP options and the pending authentication identifier, for passing a link to another server
+/// as proxy LCP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handed {
-    /// Identifier of the peer's request or response.
+    /// The identifier of the peer's PAP request or CHAP response, which has not been answered yet.
     pub id: u8,
     /// The options of our last Configure-Request.
     pub sent: Vec<u8>,
-    /// The options of the peer's.
+    /// The options of the peer's last Configure-Request.
     pub received: Vec<u8>,
 }
 
-/// A PPP link. Pure: see the crate.
+/// A PPP link. It does no I/O: the application supplies frames and the time, and polls for [`Output`].
 #[derive(Debug)]
 pub struct Link {
     shared: Shared,
-    /// What negotiates; absent on an open link at rest, and on a dead one.
+    /// The negotiation state machine. `None` on an idle open link and on a finished link.
     machine: Option<Box<Machine>>,
 }
 
-/// What outlives a negotiation.
+/// The link state that is kept even while there is no negotiation state machine.
 #[derive(Debug)]
 struct Shared {
     config: Arc<LinkConfig>,
     random: Random,
-    /// What the session table holds: accepted, not merely proposed.
+    /// The link's committed row in the session table. Pending changes are not included.
     row: Option<Box<OpenLink>>,
     keepalive: Keepalive,
     outputs: Outputs,
-    /// Numbers commits and authentications.
+    /// The last serial number given to a commit or an authentication request.
     serial: u32,
     /// Identifier of our next LCP packet other than a Configure- or Terminate-Request.
     next_id: u8,
-    /// How the peer's authentication was answered, while there is no machine to know. Not in the row: a repeat comes
-    /// within seconds, if at all.
+    /// The authentication reply, kept here while there is no state machine. It is not stored in the row,
+    /// because any retransmitted request arrives within seconds.
     answered: Option<Box<Answered>>,
     encryption: Option<Box<Encryption>>,
     rejections: Rejections,
@@ -98,7 +100,8 @@ struct Shared {
 }
 
 impl Link {
-    /// A new link. `proxy` is what the LAC's ICCN brought; `seed` comes from the system's generator.
+    /// Starts a new link. `proxy` holds the proxy AVPs of the LAC's ICCN. `seed` must come from the system's
+    /// random number generator.
     pub fn start(
         now: Duration,
         config: Arc<LinkConfig>,
@@ -113,7 +116,7 @@ impl Link {
         }
     }
 
-    /// A link that is open already, from its row. It does not say [`Output::Up`] again.
+    /// Restores an open link from its row. [`Output::Up`] is not reported again.
     pub fn resume(now: Duration, config: Arc<LinkConfig>, row: &OpenLink, seed: impl Into<Seed>) -> Self {
         let mut shared = Shared::new(config, Some(Box::new(row.clone())), seed.into());
         shared.keepalive.start(now, &shared.config, &mut shared.random);
@@ -131,7 +134,8 @@ impl Link {
         }
     }
 
-    /// A PPP frame from the peer, as L2TP carries it. User data may be passed too; it is a sign of life and no more.
+    /// Handles a PPP frame from the peer, as L2TP carries it. User data may be passed too, but only resets
+    /// the keepalive.
     pub fn handle_input(&mut self, now: Duration, frame: &[u8]) {
         if self.shared.finished {
             return;
@@ -156,7 +160,8 @@ impl Link {
         self.with_machine(now, |machine, shared| machine.handle_frame(now, &frame, shared));
     }
 
-    /// The answer to [`Output::Authenticate`]. One for an authentication that is no longer under way is ignored.
+    /// Delivers the result for an [`Output::Authenticate`]. It is ignored if that authentication is no longer
+    /// in progress.
     pub fn verdict(&mut self, now: Duration, serial: u32, verdict: Verdict) {
         if self.machine.is_some() {
             self.with_machine(now, |machine, shared| {
@@ -172,31 +177,33 @@ impl Link {
             .is_some_and(|machine| machine.awaits_verdict(serial))
     }
 
-    /// The answer to [`Output::Commit`]: the session table holds it.
+    /// Reports that the session table has committed an [`Output::Commit`].
     pub fn commit_accepted(&mut self, now: Duration, serial: u32) {
         if self.machine.is_some() {
             self.with_machine(now, |machine, shared| machine.handle_accepted(serial, shared));
         }
     }
 
-    /// Ends the link from our side: leaving open is committed, the peer is told, and [`Output::Finished`] follows.
+    /// Closes the link. The link commits the change, sends a Terminate-Request and then reports
+    /// [`Output::Finished`].
     pub fn close(&mut self, now: Duration, cause: Cause) {
         if !self.shared.finished {
             self.with_machine(now, |machine, shared| machine.close(now, cause, shared));
         }
     }
 
-    /// User data has flowed since the link opened: a repeated Configure-Request is a new one from now on.
+    /// Records that user data has flowed since the link opened. From now on, a repeated Configure-Request
+    /// starts a renegotiation instead of being treated as a retransmission.
     pub fn set_data_seen(&mut self) {
         self.shared.data_seen = true;
     }
 
-    /// Something was received from the peer that did not come by here; it counts as life.
+    /// Resets the keepalive for a received frame that was not passed to this link.
     pub fn note_received(&mut self, now: Duration) {
         self.shared.keepalive.note_received(now);
     }
 
-    /// Lets all timers happen that are due.
+    /// Runs all expired timers.
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.shared.finished {
             return;
@@ -207,23 +214,23 @@ impl Link {
         }
     }
 
-    /// When [`Self::handle_timeout`] wants to be called next. On an open link that is the next echo alone.
+    /// Returns when [`Self::handle_timeout`] must be called next. An idle open link has only the echo timer.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let machine = self.machine.as_ref().and_then(|machine| machine.deadline());
         machine.into_iter().chain(self.shared.keepalive.deadline()).min()
     }
 
-    /// What the link asks for; call until `None`.
+    /// Returns the next action for the application. Call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.shared.outputs.pop()
     }
 
-    /// What the session table holds about this link, as far as the link knows.
+    /// Returns the link's last committed row, if the link is open.
     pub fn row(&self) -> Option<&OpenLink> {
         self.shared.row.as_deref()
     }
 
-    /// The largest packet that the peer takes, as far as it is agreed.
+    /// Returns the peer's MRU, or the default if none has been negotiated yet.
     pub fn peer_mru(&self) -> u16 {
         let open = || self.row().map_or(DEFAULT_MRU, |row| row.peer_mru);
         self.machine
@@ -231,7 +238,8 @@ impl Link {
             .map_or_else(open, |machine| machine.options.peer().mru)
     }
 
-    /// What another server needs to go on from here, while the peer's authentication is being judged.
+    /// Returns the state that another server needs to continue this link. It is available only while the
+    /// peer's credentials are being verified.
     pub fn handed(&self) -> Option<Handed> {
         let machine = self.machine.as_ref()?;
         Some(Handed {
@@ -241,7 +249,7 @@ impl Link {
         })
     }
 
-    /// Whether LCP is open: who begins it anew has to be authenticated anew.
+    /// Returns whether LCP is open. A peer that renegotiates LCP must authenticate again.
     pub fn is_established(&self) -> bool {
         match &self.machine {
             Some(machine) => matches!(machine.phase, Phase::Authenticate | Phase::Network),
@@ -254,12 +262,13 @@ impl Link {
         &self.shared.config
     }
 
-    /// Whether the link is dead.
+    /// Returns whether the link has ended.
     pub fn is_finished(&self) -> bool {
         self.shared.finished
     }
 
-    /// Runs the machine, built from the row if there is none, and puts it away when it has nothing left to do.
+    /// Runs `act` on the state machine, which is rebuilt from the row if necessary. Drops the state machine
+    /// afterwards if the link is idle.
     fn with_machine(&mut self, now: Duration, act: impl FnOnce(&mut Machine, &mut Shared)) {
         let shared = &mut self.shared;
         let mut machine = match self.machine.take() {
@@ -304,7 +313,7 @@ impl Shared {
         self.serial
     }
 
-    /// Sends an LCP packet that is not the automaton's.
+    /// Sends an LCP packet that the automaton does not generate, such as an Echo-Request.
     fn send_lcp(&mut self, code: u8, data: &[u8]) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
@@ -312,7 +321,7 @@ impl Shared {
             .send(protocol::LCP, &Packet { code, id, data }.encode());
     }
 
-    /// Sends a packet of an automaton, but for a Code-Reject too many.
+    /// Sends a packet from an automaton, unless it is a Code-Reject that exceeds the rate limit.
     fn send_packet(&mut self, now: Duration, protocol: u16, packet: &[u8]) {
         if packet.first() == Some(&code::CODE_REJECT) && !self.rejections.allow(now) {
             return self.outputs.count(Counter::Discarded);
@@ -325,7 +334,7 @@ impl Shared {
         self.row.as_ref()?.ncps.iter().find(|open| open.ncp() == ncp)
     }
 
-    /// The link is dead from here on.
+    /// Ends the link and reports the cause.
     fn finish(&mut self, cause: Cause) {
         self.finished = true;
         self.keepalive.stop();

@@ -1,11 +1,12 @@
-//! The network phase: every control protocol runs the one automaton behind the commit gate (RFC 1661 §3.6).
+//! The network phase: runs IPCP and IPV6CP, and opens each only after a commit (RFC 1661 §3.6).
 //!
-//! A Configure-Request of the peer that we would acknowledge is withheld from the automaton, so that the automaton goes
-//! from Req-Sent to Ack-Rcvd first and the Configure-Ack is the last step into Opened; [`gate`](super::gate) lets it
-//! happen. Requests that need a Nak or a Reject are answered at once.
+//! An acceptable Configure-Request from the peer is withheld from the automaton. The automaton therefore goes
+//! from Req-Sent to Ack-Rcvd first, and sending the Configure-Ack is the last step into Opened.
+//! [`gate`](super::gate) releases the request after the commit. Requests that need a Nak or a Reject are
+//! answered immediately.
 //!
-//! Where we have dialled in, the peer may wait for us in the same way, so nothing is withheld: the row follows the open protocol. Should it come
-//! to nothing, the line is negotiated anew.
+//! In the client role nothing is withheld, because the peer may be waiting in the same manner. The row is
+//! then committed after the protocol has opened. If that commit is lost, the link is renegotiated.
 
 use std::time::Duration;
 
@@ -21,22 +22,22 @@ use crate::negotiator::{Answer, Effect, Negotiator, RESTART_CAP, Run, Trouble};
 use crate::packet::Packet;
 use crate::random::Random;
 
-/// How long a Configure-Request is withheld. By then the peer has repeated it (its restart timer is 3 s by RFC 1661
-/// §4.6) or given it up, and an answer to a request that has been given up would mislead.
+/// How long a Configure-Request is withheld at most. By then the peer has retransmitted or abandoned it (the
+/// restart timer is 3 s, RFC 1661 §4.6), and a reply to an abandoned request would be misleading.
 const WITHHOLD: Duration = RESTART_CAP;
 
-/// What takes a protocol out of Opened; waits until the row does without it.
+/// An event that takes an NCP out of Opened. It is held until the committed row no longer has that protocol.
 #[derive(Debug)]
 pub(super) enum Held {
-    /// The newest packet of the peer that does.
+    /// The peer's latest packet that takes the protocol out of Opened.
     Packet(Vec<u8>),
-    /// The peer rejects the protocol.
+    /// The peer sent a Protocol-Reject for the protocol.
     Rejected,
-    /// We give it up.
+    /// The local side abandons the protocol.
     GivenUp(Cause),
 }
 
-/// The peer's newest Configure-Request that we would acknowledge.
+/// The peer's latest acceptable Configure-Request, whose Ack waits for a commit.
 #[derive(Debug)]
 struct Withheld {
     octets: Vec<u8>,
@@ -44,21 +45,22 @@ struct Withheld {
     until: Duration,
 }
 
-/// One network control protocol.
+/// The negotiation state of one network control protocol.
 #[derive(Debug)]
 pub(super) struct NcpLayer {
     ncp: Ncp,
-    /// What it began with; the same whatever was negotiated since, so that the row does not change with each packet.
+    /// The initial configuration. Negotiation does not change it, so that the row does not change with each
+    /// packet.
     granted: NcpConfig,
     negotiator: Negotiator,
     options: NcpOptions,
     withheld: Option<Withheld>,
-    /// Where we have dialled in: identifier and hash of the peer's request that we have acknowledged.
+    /// In the client role, the identifier and hash of the peer's acknowledged request.
     acknowledged: Option<(u8, u64)>,
     /// The peer's requests that this negotiation has refused.
     refused: Refused,
     held: Option<Held>,
-    /// Why it came to an end.
+    /// The reason why the protocol ended.
     failure: Option<Cause>,
 }
 
@@ -77,7 +79,7 @@ impl NcpLayer {
         }
     }
 
-    /// A protocol that the row says is open.
+    /// Restores a protocol that is open according to the row.
     pub(super) fn opened(open: &OpenNcp, random: &mut Random, config: &LinkConfig) -> Self {
         let acknowledged = (open.request_id, open.request_hash);
         Self {
@@ -86,8 +88,9 @@ impl NcpLayer {
         }
     }
 
-    /// A protocol that the row says the peer may open: it is for the peer to begin (RFC 1661 §4.2, Stopped), for what was
-    /// said before the link came to rest, or to another node, is not known.
+    /// Restores a protocol that the peer may still open. It waits in Stopped for the peer to begin
+    /// (RFC 1661 §4.2), because the row does not record any partial negotiation from before the idle period
+    /// or failover.
     pub(super) fn waiting(granted: &NcpConfig, random: &mut Random, config: &LinkConfig) -> Self {
         Self::new(granted, Negotiator::stopped(random.octet()), config)
     }
@@ -110,7 +113,7 @@ impl NcpLayer {
         own.into_iter().flatten().min()
     }
 
-    /// Whether it is open or over, with nothing in between and nothing to remember.
+    /// Returns whether the protocol is open or finished, with no held events or timers.
     pub(super) fn is_at_rest(&self) -> bool {
         (self.state() == State::Opened || !self.is_active())
             && self.withheld.is_none()
@@ -123,7 +126,7 @@ impl NcpLayer {
         self.is_active() && self.held.is_none() && (self.state() == State::AckRcvd || self.withheld.is_some())
     }
 
-    /// Whether it is open or may yet be.
+    /// Returns whether the protocol is open or being negotiated.
     fn is_active(&self) -> bool {
         match self.state() {
             State::ReqSent | State::AckRcvd | State::AckSent | State::Opened => true,
@@ -136,7 +139,7 @@ impl NcpLayer {
         }
     }
 
-    /// What the row should say about it; `accepted` is what the row says now.
+    /// Returns the entry that the row should have for this protocol. `accepted` is the committed entry.
     pub(super) fn desired(&self, accepted: Option<&OpenNcp>) -> Option<OpenNcp> {
         if self.held.is_some() || !self.is_active() {
             return None;
@@ -150,14 +153,16 @@ impl NcpLayer {
         }
         match &self.withheld {
             Some(withheld) if self.state() == State::AckRcvd => Some(self.opening(withheld)),
-            // Open; or committed as open and not quite there, since the peer's request has been dropped meanwhile.
+            // Keep the committed entry. The protocol is open, or was committed as open but the withheld
+            // request has since been dropped.
             Some(_) | None => accepted.copied(),
         }
     }
 }
 
 impl NcpLayer {
-    /// What the row says once this request is acknowledged. Our own half may have changed since it came.
+    /// Returns the row entry that applies once `withheld` is acknowledged. The local options may have changed
+    /// since the request arrived.
     fn opening(&self, withheld: &Withheld) -> OpenNcp {
         OpenNcp {
             config: self.options.agreed(),
@@ -165,7 +170,8 @@ impl NcpLayer {
         }
     }
 
-    /// Takes out the request that the row, which has `accepted` of this protocol, allows to be acknowledged.
+    /// Removes and returns the withheld request, if it matches the committed entry `accepted` and may be
+    /// acknowledged.
     fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<Withheld> {
         let opening = self.withheld.as_ref().map(|withheld| self.opening(withheld))?;
         if self.state() != State::AckRcvd || Some(opening) != accepted {
@@ -176,7 +182,8 @@ impl NcpLayer {
 }
 
 impl Machine {
-    /// The peer is who it should be: what it may use is negotiated.
+    /// Enters the network phase after successful authentication, and negotiates the protocols that the peer
+    /// may use.
     pub(super) fn start_network(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut Shared) {
         self.phase = Phase::Network;
         if configs.is_empty() {
@@ -198,8 +205,8 @@ impl Machine {
         }
     }
 
-    /// A peer in the authentication phase drops our requests, and one that does not repeat its CHAP Response never
-    /// learns of an answer that was lost. So the answer goes out again before each repeated request.
+    /// Sends the authentication reply again, before each retransmitted Configure-Request. A peer that missed
+    /// the reply drops these requests, and would never recover unless it retransmits its CHAP Response.
     pub(super) fn repeat_answer(&self, shared: &mut Shared) {
         let auth = self.auth.as_ref().filter(|_| self.answer_unconfirmed);
         if let Some((method, answer)) = auth.and_then(|auth| Some((auth.method(), auth.repeat_answer()?))) {
@@ -239,9 +246,11 @@ impl Machine {
         }
     }
 
-    /// The peer repeats the request that we have acknowledged: our Configure-Ack was lost, or crossed the repeat. As an
-    /// event it would take the peer's interface down; so it is acknowledged again, unless data says that the peer has
-    /// been up and starts anew.
+    /// Handles a packet that would take an NCP out of Opened.
+    ///
+    /// A retransmission of the acknowledged request means that the Configure-Ack was lost or crossed it. The
+    /// automaton would take the peer's interface down, so the request is only acknowledged again. If user
+    /// data has flowed, the peer was already up and is really renegotiating.
     fn leave_ncp(&mut self, at: usize, packet: &Packet<'_>, shared: &mut Shared) {
         let layer = &mut self.ncps[at];
         if packet.code == code::CONFIGURE_REQUEST && layer.refused.contains(packet) {
@@ -267,7 +276,8 @@ impl Machine {
 
     fn handle_request(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut Shared) {
         if self.ncps[at].state() == State::Stopped {
-            // The automaton would acknowledge at once; by Down and Up it asks first.
+            // In Stopped, the automaton would acknowledge immediately. A restart makes it send its own
+            // request first.
             self.restart_ncp(now, at, shared);
         }
         let layer = &mut self.ncps[at];
@@ -323,7 +333,7 @@ impl Machine {
         }
     }
 
-    /// Protocol-Reject of a network control protocol; the others stay.
+    /// Handles a Protocol-Reject for one network control protocol. The other protocols are not affected.
     pub(super) fn ncp_rejected(&mut self, now: Duration, ncp: Ncp, shared: &mut Shared) {
         let Some(at) = self.position(ncp) else {
             return;
@@ -354,7 +364,8 @@ impl Machine {
         }
     }
 
-    /// Lets one protocol do what the row allows now; whether there was one.
+    /// Processes one held NCP event or withheld request that the committed row allows. Returns whether there
+    /// was one.
     pub(super) fn release_ncp(&mut self, now: Duration, shared: &mut Shared) -> bool {
         for at in 0..self.ncps.len() {
             let accepted = shared.open_ncp(self.ncps[at].ncp).copied();
@@ -378,7 +389,7 @@ impl Machine {
         false
     }
 
-    /// The row does without this protocol, so it may leave Opened now.
+    /// Processes the held event, now that the row no longer has this protocol and it may leave Opened.
     fn follow_ncp(&mut self, now: Duration, at: usize, held: &Held, shared: &mut Shared) {
         if shared.row.is_none() {
             self.setup_deadline = Some(now + shared.config.setup_timeout);
@@ -399,7 +410,8 @@ impl Machine {
             Held::Packet(octets) => {
                 let packet = Packet::parse(octets).expect("it was parsed when it came");
                 if packet.code == code::CONFIGURE_REQUEST {
-                    // As the automaton does in Opened, but for the acknowledgement, which has to wait.
+                    // Renegotiate as the automaton does in Opened, except that the Configure-Ack waits for a
+                    // commit.
                     self.restart_ncp(now, at, shared);
                     self.handle_request(now, at, &packet, shared);
                 } else {
@@ -409,7 +421,7 @@ impl Machine {
         }
     }
 
-    /// Down and Up, with options as at the start.
+    /// Resets the option state, and restarts the negotiation with a Down and an Up event.
     fn restart_ncp(&mut self, now: Duration, at: usize, shared: &mut Shared) {
         let layer = &mut self.ncps[at];
         layer.options = NcpOptions::new(&layer.options.agreed(), shared.config.calling.as_ref());
@@ -467,7 +479,7 @@ impl Machine {
         }
     }
 
-    /// A link on which no protocol is open or on its way there serves nobody.
+    /// Closes the link if no network protocol is open or being negotiated.
     fn close_without_ncps(&mut self, now: Duration, shared: &mut Shared) {
         if self.ncps.iter().any(NcpLayer::is_active) {
             return;

@@ -1,4 +1,4 @@
-//! What a link asks of its owner, and the row from which it can be born again.
+//! The outputs and counters of a link, and the row from which an open link can be restored.
 
 use std::collections::VecDeque;
 
@@ -10,72 +10,73 @@ use crate::frame;
 use crate::ncp::{Ncp, NcpConfig};
 use crate::packet::Packet;
 
-/// What a link asks of its owner.
+/// An action or event that a link passes to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send this PPP frame to the peer.
     Frame(Vec<u8>),
-    /// Judge this and answer with [`Link::verdict`](super::Link::verdict), naming the serial.
+    /// Verify these credentials, and call [`Link::verdict`](super::Link::verdict) with the same serial.
     Authenticate { serial: u32, request: Box<AuthRequest> },
-    /// Commit this and answer with [`Link::commit_accepted`](super::Link::commit_accepted). One at a time.
+    /// Commit this change, and call [`Link::commit_accepted`](super::Link::commit_accepted). Only one commit
+    /// is pending at a time.
     Commit { serial: u32, transition: Transition },
     /// The peer may use this protocol.
     Up(Ncp),
-    /// It may no more.
+    /// The peer may no longer use this protocol.
     Down(Ncp),
-    /// Where we have dialled in: the peer does not let us in, and this is its text, any octets.
+    /// In the client role: the peer rejected the login with this message, which may contain any bytes.
     Refused(Vec<u8>),
-    /// The link is dead; it says nothing more.
+    /// The link has ended and produces no more output.
     Finished(Cause),
-    /// Something worth counting happened.
+    /// Increment this counter.
     Count(Counter),
 }
 
-/// A change of what the session table holds about a link.
+/// A change to the link's row in the session table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transition {
-    /// The link is about to open, or what is open changes: this is the row from now on.
+    /// Store this row, because the link is about to open or its open protocols change.
     Open(Box<OpenLink>),
-    /// The link is about to leave open: the row is void.
+    /// Remove the row, because the link is about to leave the open state.
     Leave {
-        /// Why the link is over. Without a cause it is negotiated anew.
+        /// The reason why the link ends, or `None` if it is renegotiated.
         ending: Option<Cause>,
     },
 }
 
-/// An open link: all that [`Link::resume`](super::Link::resume) needs.
+/// The stored state (row) of an open link, from which [`Link::resume`](super::Link::resume) restores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenLink {
     /// Our magic number; 0 for none.
     pub local_magic: u32,
     /// The peer's magic number; 0 for none.
     pub peer_magic: u32,
-    /// What we said that we can receive, in octets.
+    /// The local MRU, in octets.
     pub local_mru: u16,
-    /// What the peer said that it can receive, in octets.
+    /// The peer's MRU, in octets.
     pub peer_mru: u16,
-    /// The peer takes a compressed protocol field.
+    /// The peer accepts a compressed protocol field.
     pub peer_pfc: bool,
-    /// The peer takes frames without address and control field.
+    /// The peer accepts frames without the address and control fields.
     pub peer_acfc: bool,
-    /// How the peer has authenticated itself, or we to it where we have dialled in.
+    /// The authentication method that the peer used, or in the client role the one that this side used.
     pub auth: Option<AuthMethod>,
-    /// The name by which it did, as received.
+    /// The peer's user name, as received.
     pub user: Vec<u8>,
     /// The protocols that are open; never empty.
     pub ncps: Vec<OpenNcp>,
-    /// What the others would agree on, that the peer may open yet.
+    /// The configuration of the protocols that are not open, but that the peer may still open.
     pub granted: Vec<NcpConfig>,
 }
 
 /// An open network control protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenNcp {
-    /// What was agreed.
+    /// The negotiated configuration.
     pub config: NcpConfig,
     /// Identifier of the peer's Configure-Request that we acknowledge.
     pub request_id: u8,
-    /// Hash of its options.
+    /// The hash of the options in that Configure-Request.
     pub request_hash: u64,
 }
 
@@ -91,39 +92,43 @@ impl OpenNcp {
     }
 }
 
-/// The first eight octets of SHA-1: the row is read by other versions and other nodes, so the function is fixed.
+/// Returns the first eight octets of the SHA-1 of `options`. This function must not change, because other
+/// versions and nodes read the hash from the row.
 pub(crate) fn request_hash(options: &[u8]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = <[u8; 20]>::from(Sha1::digest(options));
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// Things worth counting, a name each.
+/// The events that a link reports for statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Counter {
-    /// No protocol or no information in a frame.
+    /// A frame lacks the protocol field or the information field.
     MalformedFrame,
     /// A packet or its options do not parse.
     MalformedPacket,
-    /// A known protocol outside its phase, or data.
+    /// A packet of a known protocol arrived outside its phase, or user data reached the link.
     WrongPhase,
-    /// An answer to something that we did not say, a malformed option list, or garbage beyond what is rejected.
+    /// A packet was dropped: a reply that matches no request, a malformed option list, or a packet whose
+    /// reject would exceed the rate limit.
     Discarded,
-    /// A protocol that we do not speak; it was rejected if LCP is open, within the limit on rejects.
+    /// A frame has an unsupported protocol. It gets a Protocol-Reject if LCP is open and the rate limit
+    /// allows it.
     UnknownProtocol,
-    /// The peer rejects a protocol.
+    /// The peer sent a Protocol-Reject.
     ProtocolRejected,
-    /// Our own magic number in an echo: the line is looped, or the peer confused.
+    /// An echo has the local magic number, so the line is looped back or the peer is faulty.
     LoopedEcho,
-    /// A magic number in an echo that is not the peer's.
+    /// An echo has a magic number that is not the peer's.
     ForeignMagic,
     /// An Identification or Time-Remaining was received.
     Information,
-    /// A repeated authentication request, answered as before or dropped while it is judged.
+    /// An authentication request was retransmitted. It got the same reply again, or was dropped because
+    /// verification is still pending.
     AuthRepeated,
     /// A Configure-Request was withheld for too long and dropped.
     WithheldDropped,
-    /// The peer repeated the request that opened a protocol, and it was acknowledged again; or a late copy of one that
-    /// had been refused before came, and was dropped.
+    /// A duplicate Configure-Request arrived. The request that opened a protocol is acknowledged again, and a
+    /// previously refused request is dropped.
     RequestRepeated,
     /// Proxy LCP was offered but not used.
     ProxyLcpRefused,
@@ -131,7 +136,7 @@ pub enum Counter {
     ProxyAuthRefused,
 }
 
-/// Outputs in order. Drained after each input, so its length is bounded by what one input can cause.
+/// The queue of outputs. It is drained after each input, so it holds at most the outputs of one input.
 #[derive(Debug, Default)]
 pub(super) struct Outputs(VecDeque<Output>);
 
@@ -148,7 +153,8 @@ impl Outputs {
         self.push(Output::Count(counter));
     }
 
-    /// The next one. A drained queue gives its memory back: an open link is silent for most of its life.
+    /// Returns the next output. An empty queue frees its memory, because an open link is idle most of the
+    /// time.
     pub(super) fn pop(&mut self) -> Option<Output> {
         let output = self.0.pop_front();
         if output.is_none() {

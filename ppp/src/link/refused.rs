@@ -1,9 +1,9 @@
-//! The Configure-Requests that one negotiation has refused, by which late copies of them are known.
+//! Detects delayed duplicates of Configure-Requests that were answered with a Nak or Reject.
 //!
-//! A path that duplicates and reorders can deliver a copy of a refused request after the request that was good. To the
-//! automaton it is a new negotiation (RCR- in Opened, RFC 1661 §4.1) and would take an open link down; but a peer that
-//! means to negotiate anew sends contents or an identifier of its own (RFC 1661 §5.1), and one that means to repeat
-//! does so after its restart timer, when copies have died out.
+//! The network can deliver a duplicate of a refused request after the accepted request. The automaton would
+//! treat it as a renegotiation (RCR- in Opened, RFC 1661 §4.1) and take the open link down. Dropping it is
+//! safe: a real renegotiation has new contents or a new identifier (RFC 1661 §5.1), and a deliberate repeat
+//! comes after the peer's restart timer, when duplicates are no longer expected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,22 +12,22 @@ use super::output::request_hash;
 use crate::negotiator::RESTART_CAP;
 use crate::packet::Packet;
 
-/// How many refused requests are remembered, the newest.
+/// Number of most recent refused requests that are remembered.
 const REFUSED_LIMIT: usize = 8;
 
-/// How long after open a copy may still be on its way.
+/// How long a duplicate may still arrive after the protocol has opened.
 const COPY_LIFETIME: Duration = RESTART_CAP;
 
 /// Identifiers and hashes of refused requests.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
     requests: VecDeque<(u8, u64)>,
-    /// Set by open, if there is anything to forget.
+    /// When the list is cleared. Set when the protocol opens, unless the list is empty.
     forget_at: Option<Duration>,
 }
 
 impl Refused {
-    /// This request is answered with a Nak or a Reject.
+    /// Records a request that is answered with a Nak or a Reject.
     pub(super) fn note(&mut self, packet: &Packet<'_>) {
         if self.contains(packet) {
             return;
@@ -43,7 +43,7 @@ impl Refused {
         !self.requests.is_empty() && self.requests.contains(&(packet.id, request_hash(packet.data)))
     }
 
-    /// The protocol has opened.
+    /// Starts the expiry timer when the protocol opens.
     pub(super) fn note_open(&mut self, now: Duration) {
         self.forget_at = (!self.requests.is_empty()).then_some(now + COPY_LIFETIME);
     }

@@ -1,16 +1,19 @@
-//! A bound on what we say to garbage: Protocol-Reject and Code-Reject (RFC 1661 §5.6, §5.7) are answers to frames that
-//! mean nothing here, one each, so a flood of such frames would be paid back in full. A token bucket for each link
-//! caps them; the RFC leaves a lost reject to the peer's repeats, and so a reject held back is just one lost.
+//! Rate limit for sent Protocol-Reject and Code-Reject packets (RFC 1661 §5.6, §5.7).
+//!
+//! Each unsupported frame triggers one reject, so a flood of such frames would cause a flood of replies. A
+//! token bucket per link prevents this. To the peer, a suppressed reject looks like a lost one, which the
+//! RFC handles by retransmission.
 
 use std::time::Duration;
 
-/// Rejects that a link sends at once; more than the protocols that a client tries on the way up.
+/// Number of rejects that a link may send in a burst. It exceeds the number of protocols that a client tries
+/// during setup.
 const REJECTION_BURST: u32 = 8;
 
-/// One more reject becomes possible after this time.
+/// The bucket gains one token per interval.
 const REJECTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The bucket, as the time at which it is full again.
+/// A token bucket, stored as the time at which it is full again.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     full_at: Duration,

@@ -1,4 +1,4 @@
-//! Authentication (RFC 1334, RFC 1994, RFC 2759).
+//! Tests PAP, CHAP and MS-CHAPv2 in the server role (RFC 1334, RFC 1994, RFC 2759).
 
 use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthMethod, Cause, Counter, Credential, LinkConfig, Secret, Verdict};
@@ -14,7 +14,7 @@ fn config(method: AuthMethod) -> LinkConfig {
     }
 }
 
-/// A link in the authentication phase, and what it said on entering.
+/// Returns a link in the authentication phase, and its outputs on entering that phase.
 fn authenticating(method: AuthMethod) -> (Bench, Vec<Said>) {
     let (mut bench, said) = Bench::start(config(method));
     let said = bench.open_lcp(&said);
@@ -82,12 +82,12 @@ fn s_127_a_pap_request_repeated_while_it_is_judged_is_not_judged_twice() {
         panic!("{said:?}")
     };
     assert_eq!(bench.input(PAP, 1, 4, b"\x04user\x06secret"), []);
-    // A repeat may come under a new number; the answer goes to the newest.
+    // A retransmission may have a new identifier. The reply uses the latest one.
     assert_eq!(bench.input(PAP, 1, 5, b"\x04user\x06secret"), []);
     assert_eq!(bench.counts, [Counter::AuthRepeated; 2]);
     let said = bench.verdict(serial, accept());
     assert_eq!(said[0], packet(PAP, 2, 5, b"\0"));
-    // In the network phase the code stays what it was.
+    // In the network phase, a retransmission still gets the same reply.
     assert_eq!(
         bench.input(PAP, 1, 6, b"\x04user\x06secret"),
         [packet(PAP, 2, 6, b"\0")]
@@ -147,7 +147,8 @@ fn s_128_a_response_to_another_challenge_is_dropped_and_a_repeat_gets_the_same_a
     assert_eq!(bench.input(CHAP, 2, id.wrapping_add(1), &response), []);
 }
 
-/// A challenge answered well, with the answer lost: what the link said to the Response.
+/// Completes CHAP, and returns the link's outputs after the Response. The peer has not received the Success
+/// yet.
 fn success_is_lost() -> (Bench, Vec<Said>) {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
     let (id, challenge) = challenge_in(&said);
@@ -169,7 +170,7 @@ fn the_answer_precedes_each_network_request_until_the_peer_is_in_the_network_pha
     for _ in 0..3 {
         assert_eq!(bench.next_timer(), said);
     }
-    // Any frame of a network control protocol shows that the peer has heard it, even one that we do not speak.
+    // Any NCP frame, even of an unsupported protocol, shows that the peer has received the Success.
     bench.input(0x80fd, REQUEST, 1, &[]);
     assert_eq!(bench.next_timer(), said[1..]);
 }
@@ -202,12 +203,12 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
         assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), [packet(CHAP, 3, id, b"")]);
         assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &[16; 21]), []);
     }
-    // After a rebirth nobody knows the identifier any more.
+    // A restored link no longer has the identifier.
     let row = bench.link.row().unwrap().clone();
     let mut reborn = Bench::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
     assert_eq!(reborn.input(CHAP, 2, id, &[16; 21]), []);
     assert_eq!(reborn.counts, [Counter::WrongPhase]);
-    // A new negotiation has nothing to do with the old answer.
+    // LCP renegotiation discards the old reply.
     let said = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
     let said = bench.accepted(leave_in(&said));
     let (request, options) = request_in(&said, LCP);
@@ -343,7 +344,7 @@ fn a_verdict_on_an_authentication_that_was_abandoned_is_ignored() {
     let [Said::Authenticate(old, _)] = said[..] else {
         panic!("{said:?}")
     };
-    // The peer starts LCP anew and presents another name.
+    // The peer renegotiates LCP and sends a different user name.
     let said = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
     let (id, options) = request_in(&said, LCP);
     bench.input(LCP, ACK, id, &options);

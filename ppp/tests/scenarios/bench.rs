@@ -1,4 +1,4 @@
-//! One link, one step at a time.
+//! Test fixture that drives one link packet by packet and collects its outputs.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -32,21 +32,21 @@ pub const LOCAL: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 pub const PEER: Ipv4Addr = Ipv4Addr::new(100, 64, 3, 7);
 pub const DNS: Ipv4Addr = Ipv4Addr::new(9, 9, 9, 9);
 
-/// The peer's magic number and the option that carries it.
+/// The peer's magic number, which is also part of `PEER_OPTIONS`.
 pub const PEER_MAGIC: u32 = 0x1122_3344;
 pub const PEER_OPTIONS: [u8; 10] = [1, 4, 0x05, 0xd4, 5, 6, 0x11, 0x22, 0x33, 0x44];
 
-/// IPCP options of a peer that asks for what it was assigned.
+/// IPCP options that request the assigned address.
 pub const GOOD_IPCP: [u8; 6] = [3, 6, 100, 64, 3, 7];
 
-/// Our interface identifier, and the one that is kept for the peer.
+/// The local interface identifier, followed by the one suggested to the peer.
 pub const LOCAL_ID: [u8; 8] = [0x10, 0, 0, 0, 0, 0, 0, 1];
 pub const PEER_ID: [u8; 8] = [0x20, 0, 0, 0, 0, 0, 0, 2];
 
 /// IPV6CP options of a peer with an identifier of its own.
 pub const GOOD_IPV6CP: [u8; 10] = [1, 10, 0x30, 0, 0, 0, 0, 0, 0, 3];
 
-/// What a link said, taken apart.
+/// An output of the link, with frames parsed into packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Said {
     Packet(u16, u8, u8, Vec<u8>),
@@ -66,7 +66,7 @@ pub const fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// A configuration without authentication, for tests of what comes before and after.
+/// Returns a configuration without authentication, for tests of the other phases.
 pub fn open_door() -> LinkConfig {
     LinkConfig {
         auth: Vec::new(),
@@ -94,7 +94,7 @@ pub fn accept() -> Verdict {
     accept_with(Some(ipcp_config()), None)
 }
 
-/// Both protocols.
+/// Returns an acceptance that allows both IPCP and IPV6CP.
 pub fn accept_both() -> Verdict {
     accept_with(Some(ipcp_config()), Some(ipv6cp_config()))
 }
@@ -126,7 +126,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// A new link and what it says first.
+    /// Starts a link, and returns it with its first outputs.
     pub fn start(config: LinkConfig) -> (Self, Vec<Said>) {
         Self::start_with(config, None)
     }
@@ -207,7 +207,7 @@ impl Bench {
         self.drain()
     }
 
-    /// Lets time pass up to `until`, timer by timer.
+    /// Advances time to `until`, running each timer on the way.
     pub fn run_until(&mut self, until: Duration) -> Vec<Said> {
         let mut said = Vec::new();
         while let Some(due) = self.link.poll_timeout().filter(|due| *due <= until) {
@@ -219,13 +219,13 @@ impl Bench {
         said
     }
 
-    /// Lets time pass until the next timer.
+    /// Advances time to the next timer and runs it.
     pub fn next_timer(&mut self) -> Vec<Said> {
         let due = self.link.poll_timeout().expect("a timer runs");
         self.run_until(due)
     }
 
-    /// The peer acknowledges our LCP request and has its own acknowledged.
+    /// Opens LCP by acknowledging the link's request and sending the peer's request.
     pub fn open_lcp(&mut self, said: &[Said]) -> Vec<Said> {
         let (id, options) = request_in(said, LCP);
         assert_eq!(self.input(LCP, ACK, id, &options), []);
@@ -234,7 +234,8 @@ impl Bench {
         said
     }
 
-    /// A link in the network phase that needs no authentication, and our IPCP request.
+    /// Returns a link without authentication in the network phase, and the identifier and options of its IPCP
+    /// request.
     pub fn in_network(config: LinkConfig) -> (Self, u8, Vec<u8>) {
         Self::in_network_with(config, accept())
     }
@@ -245,7 +246,7 @@ impl Bench {
         (bench, id, options)
     }
 
-    /// A link in the network phase that needs no authentication, and what it said after this verdict.
+    /// Returns a link without authentication in the network phase, and its outputs after `verdict`.
     pub fn granted(config: LinkConfig, verdict: Verdict) -> (Self, Vec<Said>) {
         let (mut bench, said) = Self::start(config);
         let said = bench.open_lcp(&said);
@@ -261,7 +262,7 @@ impl Bench {
         Self::open_with(config, accept())
     }
 
-    /// A link on which IPCP is open, whatever else this verdict grants, and its row.
+    /// Returns a link and its row with only IPCP open, even if `verdict` allows IPV6CP too.
     pub fn open_with(config: LinkConfig, verdict: Verdict) -> (Self, OpenLink) {
         let (mut bench, id, options) = Self::in_network_with(config, verdict);
         assert_eq!(bench.input(IPCP, ACK, id, &options), []);
@@ -275,7 +276,7 @@ impl Bench {
     }
 }
 
-/// Our Configure-Request of this protocol among what was said: identifier and options.
+/// Returns the identifier and options of the link's last Configure-Request for `protocol`.
 pub fn request_in(said: &[Said], protocol: u16) -> (u8, Vec<u8>) {
     let request = said.iter().rev().find_map(|said| match said {
         Said::Packet(number, REQUEST, id, data) if *number == protocol => Some((*id, data.clone())),

@@ -1,4 +1,4 @@
-//! IPCP and IPV6CP on one link: each opens, fails and closes by itself.
+//! Tests that IPCP and IPV6CP on one link open, fail and close independently.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use crate::bench::*;
 
 const BOTH: [(Ncp, u16, &[u8]); 2] = [(Ncp::Ipcp, IPCP, &GOOD_IPCP), (Ncp::Ipv6cp, IPV6CP, &GOOD_IPV6CP)];
 
-/// A link that may open both, and our two requests.
+/// Returns a link that may open both protocols, and its two Configure-Requests.
 fn granted() -> (Bench, [(u8, Vec<u8>); 2]) {
     let (bench, said) = Bench::granted(open_door(), accept_both());
     let requests = BOTH.map(|(_, protocol, _)| request_in(&said, protocol));
     (bench, requests)
 }
 
-/// The peer's half and ours, up to the proposal that this brings.
+/// Negotiates one protocol in both directions, and returns the commit that the link then requests.
 fn agree(bench: &mut Bench, which: usize, (id, options): &(u8, Vec<u8>)) -> (u32, OpenLink) {
     let (_, protocol, good) = BOTH[which];
     assert_eq!(bench.input(protocol, ACK, *id, options), []);
@@ -40,7 +40,7 @@ fn names(row: &OpenLink) -> (Vec<Ncp>, Vec<Ncp>) {
     (open, row.granted.iter().map(NcpConfig::ncp).collect())
 }
 
-/// A link on which both are open, and its row.
+/// Returns a link with both protocols open, and its row.
 fn open() -> (Bench, OpenLink) {
     let (mut bench, requests) = granted();
     let (serial, _) = agree(&mut bench, 0, &requests[0]);
@@ -68,7 +68,7 @@ fn each_opens_by_a_row_of_its_own_in_either_order() {
 fn the_second_does_not_hold_up_the_first() {
     let (mut bench, requests) = granted();
     let (serial, _) = agree(&mut bench, 0, &requests[0]);
-    // While that is on its way, the other agrees too: it waits for a commit of its own, the first does not.
+    // IPV6CP is negotiated while IPCP's commit is pending. Only IPV6CP waits for the second commit.
     assert_eq!(bench.input(IPV6CP, ACK, requests[1].0, &requests[1].1), []);
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
     let said = bench.accepted(serial);
@@ -80,7 +80,8 @@ fn the_second_does_not_hold_up_the_first() {
 
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A link on which `first` is agreed and waits for the other protocol, of which the peer has acknowledged our request.
+/// Returns a link on which `first` is negotiated and waits for the other protocol, whose request the peer has
+/// acknowledged.
 fn waiting_for_second(first: usize) -> Bench {
     let (mut bench, requests) = granted();
     bench.link.open_together(PATIENCE);
@@ -132,7 +133,7 @@ fn one_that_finds_no_answer_leaves_the_other_alone() {
         let (serial, row) = agree(&mut bench, open, &requests[open]);
         bench.accepted(serial);
         let silent = BOTH[1 - open].1;
-        // The peer answers echoes, and nothing of the other protocol.
+        // The peer answers echoes, but ignores the other protocol.
         let mut requests = 0;
         while bench.now < seconds(300) {
             for said in bench.next_timer() {
@@ -152,13 +153,13 @@ fn one_that_finds_no_answer_leaves_the_other_alone() {
 #[test]
 fn one_that_is_protocol_rejected_leaves_the_other_alone() {
     for (at, (_, protocol, _)) in BOTH.into_iter().enumerate() {
-        // Before either is open.
+        // The reject arrives before either protocol is open.
         let (mut bench, requests) = granted();
         let [high, low] = protocol.to_be_bytes();
         assert_eq!(bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]), []);
         let (serial, _) = agree(&mut bench, 1 - at, &requests[1 - at]);
         assert_eq!(bench.accepted(serial), opened(1 - at));
-        // And when both are.
+        // The reject arrives when both protocols are open.
         let (mut bench, _) = open();
         let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]);
         let (serial, row) = proposal(&said);
@@ -189,7 +190,7 @@ fn the_peer_may_close_one_and_open_it_again() {
     let said = bench.input(IPV6CP, TERMINATE, 9, &[]);
     let (serial, row) = proposal(&said);
     assert_eq!(names(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
-    // Nothing of it is seen before.
+    // Nothing is sent before the commit.
     assert!(said.len() == 1);
     assert_eq!(
         bench.accepted(serial),
@@ -246,7 +247,7 @@ fn both_are_born_again_from_the_row_and_one_may_be_opened_only_then() {
     let (_, row) = open();
     let again = Bench::resume(open_door(), &row, seconds(1), 5);
     assert_eq!(again.link.row(), Some(&row));
-    // A takeover between the two.
+    // A failover after IPCP is committed and before IPV6CP opens.
     let (mut bench, requests) = granted();
     let (_, row) = agree(&mut bench, 0, &requests[0]);
     let mut again = Bench::resume(open_door(), &row, seconds(1), 5);

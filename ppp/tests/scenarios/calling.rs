@@ -1,4 +1,4 @@
-//! Both ends are ours: one has dialled in, the other is the server.
+//! Tests a link in the client role against a link in the server role.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::bench::{LOCAL, PEER, PEER_ID, encode, ipv6cp_config, seconds};
 
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
-/// One end, and what its owner holds of it.
+/// One link, with the state that its application keeps.
 struct End {
     link: Link,
     row: Option<OpenLink>,
     finished: Option<Cause>,
     refused: Option<Vec<u8>>,
-    /// What it is granted when it asks.
+    /// The reply to the link's authentication request.
     grant: Verdict,
-    /// Only a proof by this password is taken.
+    /// If set, the peer's credential must match this password.
     password: Option<&'static str>,
     opened: usize,
 }
@@ -39,7 +39,7 @@ impl End {
         }
     }
 
-    /// Does what the link asks for; its frames.
+    /// Handles the link's outputs, and returns the frames to send.
     fn serve(&mut self, now: Duration) -> Vec<Vec<u8>> {
         let mut frames = Vec::new();
         while let Some(output) = self.link.poll_output() {
@@ -89,7 +89,7 @@ impl End {
     }
 }
 
-/// A line between them that may lose frames.
+/// A client link and a server link, with optional frame loss between them.
 struct World {
     now: Duration,
     caller: End,
@@ -118,7 +118,7 @@ fn granted(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
     }
 }
 
-/// The caller asks for whatever it is given.
+/// Returns the client's network configuration, which accepts any assigned address.
 fn wishes() -> Verdict {
     let none = Ipv4Addr::UNSPECIFIED;
     let ipcp = IpcpConfig {
@@ -263,7 +263,7 @@ fn s_209_a_server_may_ask_again_at_any_time() {
     let mut world = World::new(&METHODS[1..2], caller_config("open sesame", None));
     world.run_for(seconds(30));
     world.assert_up();
-    // A challenge on the open line, by hand.
+    // Inject a CHAP challenge on the open link.
     let challenge = [&[16][..], &[7; 16], b"lns"].concat();
     world
         .caller
@@ -289,7 +289,7 @@ fn s_210_another_address_is_taken_when_the_server_negotiates_anew() {
     let mut world = World::new(&[], caller_config("", None));
     world.run_for(seconds(30));
     let row = world.caller.row.clone().expect("open");
-    // The caller's owner has died, and the server has a new address for it.
+    // The client is restored after a crash, and the server assigns it a new address.
     let config = caller_config("", None);
     world.caller.link = Link::resume(world.now, config, &row, 5);
     let server = Arc::new(LinkConfig {

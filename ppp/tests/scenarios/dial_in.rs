@@ -1,4 +1,4 @@
-//! Whole dial-ins in virtual time.
+//! Tests complete PPP setups in virtual time, with frame loss, slow commits and restores.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn is_lcp_request(octets: &[u8]) -> bool {
     octets.starts_with(&frame::encode(LCP, &[REQUEST]))
 }
 
-/// Up on both sides, once, and up to stay.
+/// Asserts that both sides stay up for five minutes without reconnecting.
 fn assert_up_to_stay(world: &mut World) {
     let ups = world.client.ups;
     world.run_for(seconds(300));
@@ -73,7 +73,7 @@ fn every_single_loss_is_survived() {
     }
 }
 
-/// The client does not repeat its Response, and drops our IPCP requests until it has the answer.
+/// The client does not retransmit its Response, and drops IPCP requests until it receives the Success.
 #[test]
 fn a_lost_chap_success_costs_a_second() {
     for method in [AuthMethod::ChapMd5, AuthMethod::MsChapV2] {
@@ -192,7 +192,7 @@ fn a_link_reborn_at_any_moment_of_a_dial_in_comes_up() {
     }
 }
 
-/// A world whose client asks for both protocols, and may have them.
+/// Returns a simulation in which the client requests IPv4 and IPv6, and the server allows both.
 fn dual() -> World {
     let mut world = World::new(config(AuthMethod::ChapMd5));
     world.grants_ipv6 = true;

@@ -1,4 +1,4 @@
-//! Echoes on an open link (RFC 1661 §5.8).
+//! Tests LCP echoes and dead peer detection on an open link (RFC 1661 §5.8).
 
 use holdfast_ppp::{Cause, Counter, Ncp};
 
@@ -8,7 +8,7 @@ fn our_magic(bench: &Bench) -> [u8; 4] {
     bench.link.row().expect("open").local_magic.to_be_bytes()
 }
 
-/// Lets time pass until the link says something; an echo is put off while the peer has just been heard.
+/// Advances time until the link sends an echo. A recently received frame postpones the echo by one timer.
 fn next_echo(bench: &mut Bench) -> Vec<Said> {
     let said = bench.next_timer();
     if said.is_empty() { bench.next_timer() } else { said }

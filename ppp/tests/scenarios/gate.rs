@@ -1,4 +1,4 @@
-//! The commit gate: entering and leaving open.
+//! Tests that a link opens and closes protocols only after the session table has committed the change.
 
 use holdfast_ppp::{Cause, Counter, Direction, Ncp, NcpConfig};
 
@@ -28,7 +28,7 @@ fn a_good_request_waits_for_our_ack_and_then_for_the_commit() {
     let [Said::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
-    // Neither a repeat nor a commit of another number lets it out.
+    // Neither a retransmission nor a commit with another serial releases the Ack.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.accepted(serial + 1), []);
     let said = bench.accepted(serial);
@@ -59,7 +59,7 @@ fn the_newest_request_counts() {
         panic!("{said:?}")
     };
     assert_eq!(row.ncps[0].request_id, 8);
-    // A newer one while the commit is on its way needs a commit of its own.
+    // A newer request that arrives while the commit is pending needs its own commit.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &GOOD_IPCP), []);
     let said = bench.accepted(*serial);
     let [Said::Open(serial, row)] = &said[..] else {
@@ -93,7 +93,7 @@ fn the_same_request_after_data_is_a_new_negotiation() {
     bench.link.set_data_seen();
     let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let said = bench.accepted(leave_in(&said));
-    // Down, our own request, and the peer's is withheld again.
+    // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
     assert!(
         matches!(said[..], [Said::Down(Ncp::Ipcp), Said::Packet(IPCP, REQUEST, ..)]),
         "{said:?}"
@@ -114,7 +114,7 @@ fn another_ipcp_request_on_an_open_link_leaves_first() {
     let (mut bench, _) = Bench::open(open_door());
     let said = bench.input(IPCP, REQUEST, 8, &[3, 6, 0, 0, 0, 0]);
     let serial = leave_in(&said);
-    // Held, the newest alone; echoes go on.
+    // Only the latest request is held, and echoes are still answered.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &[3, 6, 0, 0, 0, 0]), []);
     assert!(matches!(
         bench.input(LCP, ECHO, 1, &[0; 4])[..],
@@ -127,10 +127,11 @@ fn another_ipcp_request_on_an_open_link_leaves_first() {
     assert_eq!(*nak, packet(IPCP, NAK, 9, &GOOD_IPCP));
 }
 
-/// What a peer asks for first: refused, so that the good request is its second.
+/// The peer's first IPCP request, for address 0.0.0.0. It gets a Nak, so the second request is the accepted
+/// one.
 const WISH: [u8; 6] = [3, 6, 0, 0, 0, 0];
 
-/// An open link whose peer had its first request, number 6, naked.
+/// Returns an open link that answered the peer's first request (identifier 6) with a Nak.
 fn open_at_the_second_attempt() -> Bench {
     let (mut bench, id, options) = Bench::in_network(open_door());
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
@@ -152,7 +153,7 @@ fn a_late_copy_of_a_refused_request_leaves_an_open_link_alone() {
         assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), []);
     }
     assert_eq!(bench.counts, [Counter::RequestRepeated; 2]);
-    // Other contents, or the same under another number, are no copy.
+    // A request with different options or a different identifier is not a duplicate.
     for (id, options) in [(8, WISH), (6, [3, 6, 1, 1, 1, 1])] {
         let mut bench = open_at_the_second_attempt();
         leave_in(&bench.input(IPCP, REQUEST, id, &options));
@@ -162,7 +163,7 @@ fn a_late_copy_of_a_refused_request_leaves_an_open_link_alone() {
 #[test]
 fn what_repeats_a_refused_request_later_is_a_new_negotiation() {
     let mut bench = open_at_the_second_attempt();
-    // A peer that means it repeats it, and by then copies have died out.
+    // A peer that really renegotiates retransmits after 3 s, when duplicates are no longer expected.
     assert_eq!(bench.run_until(seconds(3)), []);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH).len(), 1);
 }
@@ -171,7 +172,7 @@ fn what_repeats_a_refused_request_later_is_a_new_negotiation() {
 fn a_late_copy_of_a_refused_request_does_not_displace_the_one_that_waits() {
     let (mut bench, id, options) = Bench::in_network(open_door());
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
-    // Our Nak may have been lost: a repeat gets it again.
+    // The Nak may have been lost, so a retransmission gets it again.
     for _ in 0..2 {
         assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), std::slice::from_ref(&nak));
     }
@@ -221,7 +222,7 @@ fn s_123_lcp_renegotiation_leaves_first_and_authenticates_again() {
     let fresh = [1, 4, 0x05, 0xdc, 5, 6, 0x55, 0x66, 0x77, 0x88];
     let said = bench.input(LCP, REQUEST, 1, &fresh);
     let serial = leave_in(&said);
-    // Nothing of it happens before.
+    // The renegotiation does not start before the commit.
     assert_eq!(bench.input(LCP, REQUEST, 2, &fresh), []);
     assert_eq!(
         bench

@@ -1,4 +1,4 @@
-//! IPCP (RFC 1332, RFC 1877).
+//! Tests IPCP negotiation of addresses and DNS servers (RFC 1332, RFC 1877).
 
 use holdfast_ppp::{Cause, Counter, Direction, Ncp};
 

@@ -1,4 +1,4 @@
-//! IPV6CP (RFC 5072).
+//! Tests IPV6CP negotiation of interface identifiers (RFC 5072).
 
 use holdfast_ppp::{Cause, Counter, Direction, Ipv6cpConfig, LinkConfig, Ncp, NcpConfig};
 
@@ -11,7 +11,7 @@ fn option(id: [u8; 8]) -> Vec<u8> {
     [&[1, 10], &id[..]].concat()
 }
 
-/// A link with IPV6CP alone, and our request.
+/// Returns a link that allows only IPV6CP, and the identifier and options of its Configure-Request.
 fn granted(config: Ipv6cpConfig) -> (Bench, u8, Vec<u8>) {
     let (bench, said) = Bench::granted(open_door(), accept_with(None, Some(config)));
     let (id, options) = request_in(&said, IPV6CP);
@@ -168,7 +168,7 @@ fn the_identifier_that_the_peer_wants_for_us_is_taken_unless_it_is_none_or_its_o
 fn the_row_has_the_identifier_that_we_ended_with() {
     let wanted = [0x40, 0, 0, 0, 0, 0, 0, 4];
     let (mut bench, id, _) = granted(ipv6cp_config());
-    // The peer's half is agreed on first, and waits.
+    // The peer's request is accepted first, and withheld.
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
     let said = bench.input(IPV6CP, NAK, id, &option(wanted));
     let (id, options) = request_in(&said, IPV6CP);
@@ -218,7 +218,7 @@ fn a_protocol_that_is_not_granted_is_protocol_rejected_and_the_link_stays() {
         (bench.link.row(), &bench.counts[..]),
         (Some(&row), &[Counter::UnknownProtocol][..])
     );
-    // And the other way, on a link with IPv6 alone.
+    // Likewise, an IPv6-only link rejects IPCP.
     let (mut bench, _, _) = granted(ipv6cp_config());
     let said = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
     assert!(
@@ -237,7 +237,7 @@ fn a_link_with_ipv6_alone_is_born_again_from_its_row() {
     };
     let mut again = Bench::resume(LinkConfig::default(), row, seconds(1), 5);
     assert_eq!(again.link.row(), Some(row));
-    // The repeat after a lost Configure-Ack.
+    // The peer retransmits because the Configure-Ack was lost.
     assert_eq!(
         again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP),
         [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP)]

@@ -1,4 +1,4 @@
-//! LCP: negotiation, loops, rejects, the end (RFC 1661).
+//! Tests LCP negotiation, loopback detection, rejects and termination (RFC 1661).
 
 use holdfast_ppp::{AuthMethod, Cause, Counter, Direction, LinkConfig, Ncp};
 
@@ -62,14 +62,14 @@ fn s_112_our_own_request_come_back_is_a_loop() {
     let (mut bench, said) = Bench::start(open_door());
     let (mut id, mut options) = request_in(&said, LCP);
     for round in 0..4 {
-        // The line returns our request: we suggest another number and do not ask anew because of it.
+        // The request is looped back. The link suggests another magic number, and sends no new request yet.
         let said = bench.input(LCP, REQUEST, id, &options);
         let [Said::Packet(LCP, NAK, nak_id, wanted)] = &said[..] else {
             panic!("round {round}: {said:?}")
         };
         assert_eq!(*nak_id, id);
         assert_ne!(magic_of(wanted), magic_of(&options));
-        // The line returns our Nak too: we choose a new number.
+        // The Nak is looped back too, so the link picks a new magic number.
         let said = bench.input(LCP, NAK, id, wanted);
         let next = request_in(&said, LCP);
         assert_ne!(magic_of(&next.1), magic_of(&options));
@@ -108,7 +108,7 @@ fn s_113_ack_with_wrong_id_or_changed_options_is_dropped() {
     assert_eq!(bench.input(LCP, ACK, id, &changed), []);
     assert_eq!(bench.input(LCP, ACK, id, &options[..4]), []);
     assert_eq!(bench.counts, [Counter::Discarded; 3]);
-    // Still waiting: the request goes out again, the same one.
+    // The link is still waiting, and retransmits the same request.
     assert_eq!(bench.next_timer(), [packet(LCP, REQUEST, id, &options)]);
 }
 
@@ -182,11 +182,11 @@ fn s_116_nak_of_authentication_walks_down_the_list() {
     let (mut bench, said) = Bench::start(config);
     let (id, options) = request_in(&said, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 0x81]);
-    // What the peer names, where policy allows it, comes before our order.
+    // An allowed method that the peer proposes takes precedence over the configured order.
     let said = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
     let (id, options) = request_in(&said, LCP);
     assert_eq!(options[4..8], [3, 4, 0xc0, 0x23]);
-    // EAP is not ours: the next that policy allows.
+    // EAP is not supported, so the next allowed method is requested.
     let said = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
     let (id, options) = request_in(&said, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
@@ -308,7 +308,7 @@ fn s_119_ipcp_before_authentication_is_dropped() {
 #[test]
 fn s_119_s_120_an_unknown_protocol_is_rejected_in_the_network_phase_alone() {
     let (mut bench, said) = Bench::start(open_door());
-    // RFC 1661 §3.4 and §3.5: silently discarded before.
+    // Before the network phase, the frame is silently discarded (RFC 1661 §3.4 and §3.5).
     assert_eq!(bench.input(0x8281, REQUEST, 1, &[1, 2]), []);
     let said = bench.open_lcp(&said);
     assert_eq!(bench.input(0x8281, REQUEST, 1, &[1, 2]), []);
@@ -331,7 +331,7 @@ fn s_119_s_120_an_unknown_protocol_is_rejected_in_the_network_phase_alone() {
 fn s_120_a_protocol_reject_keeps_within_the_peers_mru() {
     let (mut bench, _, _) = Bench::in_network(open_door());
     let said = bench.input(0x8281, REQUEST, 1, &[0; 1600]);
-    // 1492 (0x05d4) is what the peer takes, code to length included.
+    // The peer's MRU of 1492 (0x05d4) includes the 4-octet packet header.
     assert!(matches!(&said[..], [Said::Packet(LCP, PROTOCOL_REJECT, _, data)] if data.len() == 1488));
 }
 
@@ -432,7 +432,7 @@ fn what_an_lns_has_no_use_for_is_rejected_and_what_does_no_harm_acknowledged() {
             [packet(LCP, REJECT, 2, option)]
         );
     }
-    // Values that cannot be, and lengths.
+    // Invalid lengths and values get a Nak.
     for (option, wanted) in [
         (&[2, 4, 0, 0][..], &[2, 6, 0, 0, 0, 0][..]),
         (&[1, 3, 9], &[1, 4, 0x05, 0xdc]),

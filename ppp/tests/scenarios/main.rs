@@ -1,7 +1,9 @@
-//! Links driven from outside: single steps on a [`bench`], whole dial-ins in a [`world`] with a scripted client.
+//! Tests links through the public API: packet by packet with [`bench`], and as complete setups against a
+//! scripted client with [`world`].
 //!
-//! Two links cannot be paired: both withhold the other's network request until their own is acknowledged and
-//! committed. So the peer here is plain state of the tests and shares no code with the automaton.
+//! Two server links cannot be paired, because each withholds the other's NCP request until its own is
+//! acknowledged and committed. The test peer is therefore a separate implementation that shares no code with
+//! the automaton.
 
 mod bench;
 mod world;

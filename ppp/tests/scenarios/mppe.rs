@@ -1,4 +1,4 @@
-//! CCP, which negotiates MPPE before the network protocols.
+//! Tests MPPE negotiation with CCP, which runs before the network protocols.
 
 use holdfast_ppp::mppe::{Keys, Mode, Status};
 
@@ -10,7 +10,7 @@ const RESET_ACK: u8 = 15;
 
 const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 
-/// A link that has just authenticated its peer, and what it has said since.
+/// Returns a link that has just authenticated its peer, and its outputs since then.
 fn granted(mode: Mode, keys: Option<Keys>) -> (Bench, Vec<Said>) {
     let (mut bench, said) = Bench::start(open_door());
     let said = bench.open_lcp(&said);

@@ -1,4 +1,5 @@
-//! What holds whatever a peer sends.
+//! Property tests: for any input from the peer, a link never panics and never opens or closes a protocol
+//! before the commit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,20 +10,20 @@ use proptest::prelude::*;
 
 use crate::bench::*;
 
-/// A step of an unruly peer, or of the world around the link.
+/// A random action of the peer or the application.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Octets from nowhere.
+    /// Arbitrary bytes.
     Raw(Vec<u8>),
-    /// A packet that is well formed at least outside.
+    /// A packet with a valid header and arbitrary data.
     Packet(u16, u8, u8, Vec<u8>),
     /// The peer acknowledges our last request of this protocol.
     AckOurs(u16),
-    /// A good IPCP request under this identifier.
+    /// An acceptable IPCP request with this identifier.
     GoodIpcp(u8),
-    /// A good IPV6CP request under this identifier.
+    /// An acceptable IPV6CP request with this identifier.
     GoodIpv6cp(u8),
-    /// A good LCP request under this identifier.
+    /// An acceptable LCP request with this identifier.
     GoodLcp(u8),
     Accept,
     Verdict(bool),
@@ -56,12 +57,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The link with a table beside it, which checks the gate.
+/// A link with a model of the session table, against which every output is checked.
 struct Watched {
     bench: Bench,
-    /// What the table holds.
+    /// The committed row.
     row: Option<OpenLink>,
-    /// The commit that is on its way.
+    /// The pending commit.
     pending: Option<(u32, Option<OpenLink>)>,
     authentication: Option<u32>,
     /// Our last request of each protocol.
@@ -131,7 +132,8 @@ impl Watched {
                     let open = self.held(protocol).expect("a Configure-Ack needs a row");
                     assert_eq!(open.request_id, id);
                 }
-                // On an open protocol these answer, or cause, leaving: never while the table says "open".
+                // These codes take an open protocol out of Opened, or confirm that. They must not be sent
+                // while the committed row has the protocol open.
                 Said::Packet(protocol @ (LCP | IPCP | IPV6CP), code @ (1..=6), id, data) => {
                     let leaves = match protocol {
                         LCP => !self.up.is_empty() && self.row.is_some(),
@@ -162,7 +164,7 @@ impl Watched {
         }
     }
 
-    /// What the table holds of a protocol.
+    /// Returns the committed row's entry for a protocol.
     fn held(&self, protocol: u16) -> Option<&OpenNcp> {
         let ncps = &self.row.as_ref()?.ncps;
         ncps.iter().find(|open| open.ncp().protocol() == protocol)

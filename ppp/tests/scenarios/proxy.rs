@@ -1,4 +1,4 @@
-//! Proxy LCP and proxy authentication (RFC 2661 §4.4.5).
+//! Tests proxy LCP and proxy authentication (RFC 2661 §4.4.5).
 
 use holdfast_ppp::{AuthMethod, Counter, Credential, LinkConfig, Proxy, Secret};
 
@@ -17,7 +17,7 @@ fn config() -> LinkConfig {
     }
 }
 
-/// What a LAC hands over of a CHAP user: id 7, password "secret".
+/// Returns the proxy AVPs of a CHAP user, with identifier 7 and password "secret".
 fn chap() -> Proxy {
     Proxy {
         initial_received: Some(PEER_OPTIONS.to_vec()),
@@ -138,7 +138,7 @@ fn s_132_proxy_lcp_that_does_not_parse_or_fit_is_renegotiated() {
     }
 }
 
-// Long, since it is a table: what is missing, and the AVPs without it.
+// The test is long because it is a table of defects and the AVPs that have them.
 #[test]
 fn s_133_proxy_authentication_that_is_not_complete_is_done_again() {
     for (why, proxy) in [
@@ -221,7 +221,7 @@ fn s_134_proxy_authentication_of_type_none_authenticates_nobody() {
     let (_, said) = Bench::start_with(config(), Some(&none));
     assert!(matches!(said[..], [Said::Packet(CHAP, 1, ..)]), "{said:?}");
 
-    // Where policy wants no name there is none, whatever the LAC says.
+    // If the configuration requires no authentication, the user name from the LAC is ignored.
     let open = Proxy {
         last_sent: Some([&SENT_CHAP[..4], &SENT_CHAP[9..]].concat()),
         ..none

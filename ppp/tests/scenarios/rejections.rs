@@ -1,10 +1,10 @@
-//! The bound on Protocol-Reject and Code-Reject (RFC 1661 §5.6, §5.7).
+//! Tests the rate limit on Protocol-Reject and Code-Reject (RFC 1661 §5.6, §5.7).
 
 use holdfast_ppp::Counter;
 
 use crate::bench::*;
 
-/// How many of these frames, all at once, are answered with this code.
+/// Sends a burst of `frames` packets, and returns how many get a reply with the code `answer`.
 fn rejections(bench: &mut Bench, protocol: u16, code: u8, frames: u32, answer: u8) -> usize {
     let mut rejections = 0;
     for _ in 0..frames {
@@ -27,7 +27,7 @@ fn garbage_is_rejected_at_a_bounded_rate() {
         assert_eq!(rejections(&mut bench, protocol, code, 100, answer), 0);
         let discarded = bench.counts.iter().filter(|count| **count == Counter::Discarded);
         assert_eq!(discarded.count(), 192);
-        // One a second from then on, and after a pause as many at once as before.
+        // After the burst, one reject is sent per second. A pause restores the full burst.
         for _ in 0..3 {
             bench.now += seconds(1);
             assert_eq!(rejections(&mut bench, protocol, code, 5, answer), 1);
@@ -43,6 +43,6 @@ fn protocol_rejects_and_code_rejects_share_one_allowance() {
     let (mut bench, _) = Bench::open(open_door());
     assert_eq!(rejections(&mut bench, 0x8281, REQUEST, 5, PROTOCOL_REJECT), 5);
     assert_eq!(rejections(&mut bench, IPCP, 99, 5, CODE_REJECT), 3);
-    // Everything else is answered as ever.
+    // Other packets are still answered.
     assert_eq!(bench.input(LCP, ECHO, 1, &[0; 4]).len(), 1);
 }

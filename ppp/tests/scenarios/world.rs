@@ -1,7 +1,7 @@
-//! A link, a client, a line between them and a session table, in virtual time.
+//! Simulates a link, a client, the line between them and a session table in virtual time.
 //!
-//! At every step the world checks what the commit gate promises: an IPCP Configure-Ack leaves only while the table holds
-//! that very request, and a client comes up only while it is in the table.
+//! Every step checks the guarantees of the commit gate: an NCP Configure-Ack is sent only while the table
+//! holds exactly that request, and the client comes up only while the table has its row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::bench::{ACK, IPCP, IPV6CP, LCP, REJECT, REQUEST, ipcp_config, ipv6cp_
 const LINE: Duration = Duration::from_millis(10);
 const RADIUS: Duration = Duration::from_millis(50);
 
-/// Whether the line loses a frame.
+/// Decides whether a frame is lost.
 pub type Loss = Box<dyn FnMut(&[u8]) -> bool>;
 
 enum Happening {
@@ -31,10 +31,10 @@ pub struct World {
     pub link: Link,
     pub client: Client,
     pub now: Duration,
-    /// Until a commit is accepted; `None` for never.
+    /// How long a commit takes. With `None`, commits never complete.
     pub commit_delay: Option<Duration>,
     pub lose: Loss,
-    /// The session table.
+    /// The committed row in the simulated session table.
     pub row: Option<Box<OpenLink>>,
     pub authentications: u32,
     /// Whether the link may open IPV6CP too.
@@ -42,7 +42,7 @@ pub struct World {
     pub finished: Option<Cause>,
     pub up: bool,
     pub up6: bool,
-    /// How often the client had come up when we last looked.
+    /// The number of times that the client had come up at the last check.
     ups: u32,
     config: Arc<LinkConfig>,
     seeds: u64,
@@ -78,7 +78,7 @@ impl World {
         self.happenings.insert((self.now + delay, self.serial), happening);
     }
 
-    /// The process dies and comes back, or another node takes over: what was on its way inside is gone.
+    /// Simulates a process restart or a failover. Pending commits and authentication results are lost.
     pub fn reborn(&mut self) {
         self.seeds += 1;
         self.happenings
@@ -138,7 +138,7 @@ impl World {
         self.exchange();
     }
 
-    /// Carries what both sides have to say, and looks at it.
+    /// Handles the outputs of both sides, and checks the commit gate.
     fn exchange(&mut self) {
         while let Some(output) = self.link.poll_output() {
             self.obey(output);

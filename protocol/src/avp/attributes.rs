@@ -1,8 +1,9 @@
-//! The AVPs of one message, judged (RFC 2661 §4.1) and kept for the message's own decoder.
+//! Validates and collects the AVPs of one message (RFC 2661 §4.1), for the decoder of that message type.
 //!
-//! Every AVP is looked at even after a fault, since the answer to a faulty message may need an id that comes
-//! later. Of an AVP that occurs twice the first counts, but for Random Vector (each replaces the one before it) and
-//! PPP Disconnect Cause (all count). A known AVP in a message that has no use for it is judged and then ignored.
+//! Parsing continues after an error, because the error reply may need an ID from a later AVP. If an AVP
+//! occurs twice, the first one is used. The exceptions are Random Vector (each replaces the previous one) and
+//! PPP Disconnect Cause (all are kept). A known AVP that does not belong in the message is validated and then
+//! ignored.
 
 use std::borrow::Cow;
 
@@ -19,7 +20,7 @@ use crate::iana::{MessageType, VENDOR_ADSL_FORUM, VENDOR_DISCONNECT_PRESTANDARD,
 use crate::ids::{SessionId, TunnelId};
 use crate::v3::iana::{VENDOR_CISCO, cisco};
 
-/// The judged AVPs of one message.
+/// The validated AVPs of one message.
 pub(crate) struct Attributes<'a> {
     message: MessageType,
     known: Vec<(u16, Cow<'a, [u8]>)>,
@@ -29,11 +30,12 @@ pub(crate) struct Attributes<'a> {
     leftover: bool,
     permissive: bool,
     is_v3: bool,
-    /// Cisco's AVPs under the attributes of the RFC. They count only where those are missing.
+    /// Cisco's pre-standard AVPs, under their standard attribute types. They are used only if the standard
+    /// AVP is missing.
     cisco: Vec<(u16, Cow<'a, [u8]>)>,
 }
 
-/// The type that a body states, and whether M was set on it.
+/// Reads the Message Type AVP of a body. Returns its value and its M bit.
 pub(crate) fn message_type(body: &[u8]) -> Result<(u16, bool), Fault> {
     let fault = |kind| Fault {
         message: None,
@@ -59,12 +61,12 @@ pub(crate) fn message_type(body: &[u8]) -> Result<(u16, bool), Fault> {
 }
 
 impl<'a> Attributes<'a> {
-    /// Judges the AVPs of `body`, whose first states `message`.
+    /// Validates and collects the AVPs of `body`, a message of type `message`.
     pub(crate) fn collect(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
         Self::collect_version(message, body, context, false)
     }
 
-    /// The same in version 3, where framing and speeds are not required.
+    /// Validates and collects the AVPs of an L2TPv3 message, in which framing and speeds are optional.
     pub(crate) fn collect_v3(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
         Self {
             permissive: true,
@@ -100,7 +102,7 @@ impl<'a> Attributes<'a> {
         attributes
     }
 
-    /// Files one AVP. An error is returned only where M makes it the message's.
+    /// Validates and stores one AVP. An invalid AVP is an error only if its M bit is set.
     fn add(&mut self, avp: &Avp<'a>, context: &Context<'_>) -> Result<(), FaultKind> {
         let unknown = FaultKind::UnknownMandatory {
             vendor: avp.vendor,
@@ -177,12 +179,12 @@ impl<'a> Attributes<'a> {
         unhide(avp.attribute, avp.value, secret, random_vector).map(Cow::Owned)
     }
 
-    /// The fault that came first, if any did.
+    /// Returns the first error in the AVPs, if any.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         self.fault.map_or(Ok(()), |kind| Err(self.fault(kind)))
     }
 
-    /// A fault of this message.
+    /// Builds an error for this message, including the sender's assigned IDs.
     pub(crate) fn fault(&self, kind: FaultKind) -> Fault {
         Fault {
             message: Some(self.message),
@@ -192,8 +194,8 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// What the absence of a required attribute means: with octets left over, that those are at fault. Behind
-    /// all that is required they are tolerated.
+    /// Builds the error for a missing required attribute. If the body has trailing octets, the error is a
+    /// truncation. Trailing octets are tolerated if nothing required is missing.
     pub(crate) fn missing(&self, attribute: u16) -> Fault {
         self.fault(if self.leftover {
             FaultKind::Truncated
@@ -256,7 +258,7 @@ impl<'a> Attributes<'a> {
         self.required(attribute, self.u32(attribute))
     }
 
-    /// A required attribute that a permissive reader can do without.
+    /// Fails for a missing required attribute, except in permissive mode, which uses the default value.
     pub(crate) fn expected<T: Default>(&self, attribute: u16, value: Option<T>) -> Result<T, Fault> {
         self.required(attribute, value.or_else(|| self.permissive.then(T::default)))
     }

@@ -1,14 +1,14 @@
-//! Why a call ended, in the terms of the line (Q.931 Cause Code, RFC 2661 §4.4.5) and of PPP (PPP Disconnect
-//! Cause, RFC 3145).
+//! The AVPs that explain why a call ended: Q.931 Cause Code (RFC 2661 §4.4.5) and PPP Disconnect Cause
+//! (RFC 3145).
 
-/// Q.931 Cause Code, of an unsolicited disconnect of the ISDN line.
+/// The Q.931 Cause Code AVP, which explains an unsolicited disconnect of an ISDN line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Q931Cause {
     /// The Q.931 cause.
     pub cause: u16,
     /// The Q.931 message type.
     pub message: u8,
-    /// Advisory text, ASCII by the RFC; may be empty.
+    /// Advisory text, which may be empty. The RFC specifies ASCII.
     pub text: Vec<u8>,
 }
 
@@ -33,13 +33,13 @@ impl Q931Cause {
 /// PPP Disconnect Cause. A CDN may carry several, one for each NCP concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DisconnectCause {
-    /// `iana::disconnect`.
+    /// A code from `iana::disconnect`.
     pub code: u16,
     /// The PPP protocol concerned, 0 for none.
     pub protocol: u16,
-    /// 0 global, 1 at the peer, 2 at the local end.
+    /// Where the error occurred: 0 global, 1 at the peer, 2 at the local end.
     pub direction: u8,
-    /// UTF-8 by the RFC; may be empty.
+    /// Explanatory text, which may be empty. The RFC specifies UTF-8.
     pub text: Vec<u8>,
 }
 

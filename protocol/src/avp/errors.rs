@@ -1,15 +1,16 @@
-//! Line errors and the async control character map: the values of WEN and SLI (RFC 2661 §4.4.6).
+//! The call status AVPs (RFC 2661 §4.4.6): Call Errors in a WEN, and the async control character map (ACCM)
+//! in an SLI.
 
-/// Call Errors: counted since the call began, never reset.
+/// The Call Errors AVP. The counters are cumulative since the start of the call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallErrors {
     /// Frames with a wrong CRC.
     pub crc: u32,
     /// Framing errors.
     pub framing: u32,
-    /// Overruns of the hardware.
+    /// Hardware overruns.
     pub hardware_overruns: u32,
-    /// Overruns of buffers.
+    /// Buffer overruns.
     pub buffer_overruns: u32,
     /// Timeouts.
     pub timeouts: u32,

@@ -1,4 +1,4 @@
-//! What is wrong with a message's body, and what RFC 2661 §4.1 and §4.4.2 demand to be done about it.
+//! Errors in the body of a control message, and the reactions that RFC 2661 §4.1 and §4.4.2 require.
 
 use thiserror::Error;
 
@@ -7,27 +7,27 @@ use super::result_code::ResultCode;
 use crate::iana::{MessageType, call_result, error_code, stop_result};
 use crate::ids::{SessionId, TunnelId};
 
-/// A body that cannot be accepted. The message has still taken its Ns and is acknowledged.
+/// An invalid message body. The message still consumes its Ns and is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}: {kind}", .message.map_or_else(|| "message".to_owned(), |message| message.to_string()))]
 pub struct Fault {
-    /// The type of the message, as far as it was readable.
+    /// The message type, if it could be decoded.
     pub message: Option<MessageType>,
-    /// What is wrong.
+    /// The kind of error.
     pub kind: FaultKind,
-    /// The sender's tunnel id, if the body named it before it became unreadable.
+    /// The sender's Assigned Tunnel ID, if it could be decoded.
     pub assigned_tunnel: Option<TunnelId>,
-    /// The sender's session id, if the body named it before it became unreadable.
+    /// The sender's Assigned Session ID, if it could be decoded.
     pub assigned_session: Option<SessionId>,
 }
 
-/// What is wrong with a body.
+/// The kinds of error in a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FaultKind {
     /// An AVP's length is below 6 or runs past the end, or octets are left over.
     #[error("AVP lengths do not match the message length")]
     Truncated,
-    /// The first AVP is not an open, valid Message Type.
+    /// The first AVP is not a valid, unhidden Message Type.
     #[error("first AVP is not a valid Message Type AVP")]
     NoMessageType,
     /// Message Type with M set and a value that is not known.
@@ -36,41 +36,41 @@ pub enum FaultKind {
     /// An AVP with M set that is not recognised, or has a reserved bit set.
     #[error("unknown mandatory AVP {vendor}/{attribute}")]
     UnknownMandatory {
-        /// Its vendor.
+        /// The AVP's vendor ID.
         vendor: u16,
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
     },
     /// A known AVP with M set whose length is wrong.
     #[error("AVP 0/{attribute} has an invalid length")]
     Length {
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
     },
     /// A known AVP with M set whose value is out of range.
     #[error("AVP 0/{attribute} has a value that is out of range")]
     Value {
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
     },
     /// An AVP with M and H set that must not be hidden.
     #[error("AVP 0/{attribute} must not be hidden")]
     HiddenForbidden {
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
     },
-    /// An AVP with M and H set that cannot be read.
+    /// An AVP with M and H set that cannot be unhidden.
     #[error("hidden AVP 0/{attribute}: {reason}")]
     Hidden {
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
-        /// Why not.
+        /// Why unhiding failed.
         reason: HidingError,
     },
     /// An AVP that the message must carry is absent.
     #[error("AVP 0/{attribute} is missing")]
     Missing {
-        /// Its type.
+        /// The attribute type.
         attribute: u16,
     },
     /// The Protocol Version is not 1.
@@ -78,7 +78,7 @@ pub enum FaultKind {
     Version(u8),
 }
 
-/// What to do about a faulty message.
+/// The required reaction to an invalid message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reaction {
     /// No reply is possible.
@@ -94,12 +94,12 @@ pub enum Reaction {
 }
 
 impl Fault {
-    /// The reaction that the message's type and the kind of fault demand.
+    /// Returns the reaction that the message type and the kind of error require.
     pub fn reaction(&self) -> Reaction {
         match self.message {
             Some(MessageType::StopCcn) => Reaction::TunnelCleared,
             Some(MessageType::Cdn) => Reaction::SessionCleared,
-            // Nobody to answer: without an id of the peer no StopCCN could be addressed.
+            // A StopCCN cannot be addressed without the peer's tunnel ID.
             Some(MessageType::Sccrq) if self.assigned_tunnel.is_none() => Reaction::Drop,
             Some(message) if message.is_session_message() => {
                 Reaction::ClearSession(self.result(call_result::GENERAL_ERROR))
@@ -110,8 +110,8 @@ impl Fault {
 
     fn result(&self, general: u16) -> ResultCode {
         let error = match self.kind {
-            // "The error code holds the highest version supported"; how it is written is not said. 1 reads right
-            // both as a number and as the version octet.
+            // The error code holds the highest supported version, but the RFC does not specify its encoding.
+            // 1 is correct both as a number and as the version octet.
             FaultKind::Version(_) => {
                 return ResultCode::with_error(stop_result::VERSION_UNSUPPORTED, 1, self.kind.to_string());
             }
@@ -127,7 +127,8 @@ impl Fault {
             FaultKind::UnknownMessage(_) | FaultKind::UnknownMandatory { .. } => {
                 error_code::UNKNOWN_MANDATORY
             }
-            // The RFC names no code for an absent AVP; a vendor's error is the one that invites a text.
+            // The RFC has no error code for a missing AVP. The vendor-specific code is the one intended for
+            // an explanatory text.
             FaultKind::Missing { .. } => error_code::VENDOR_SPECIFIC,
         };
         ResultCode::with_error(general, error, self.text())

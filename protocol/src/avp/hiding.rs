@@ -1,8 +1,9 @@
 //! Hiding of AVP values (RFC 2661 §4.3).
 //!
-//! The value, with its length in front and padding behind, is xored in blocks of 16 octets with
+//! The value is prefixed with its length and padded. It is then XORed in blocks of 16 octets with
 //! `b1 = MD5(attribute || secret || random vector)`, `bi = MD5(secret || c(i-1))`, where `c` is the *hidden*
-//! block. Only AVPs of vendor 0 and the Broadband Forum are hidden in practice; the vendor does not enter.
+//! block. The vendor ID is not an input to the hash. In practice, only AVPs of vendor 0 and of the Broadband
+//! Forum are hidden.
 
 use md5::{Digest, Md5};
 use thiserror::Error;
@@ -12,16 +13,16 @@ use crate::secret::Secret;
 
 const BLOCK: usize = 16;
 
-/// What a sender hides, and with what.
+/// The AVPs to hide in an outgoing message, and the key material for hiding them.
 #[derive(Clone, Debug)]
 pub struct Hiding {
     /// The tunnel's secret.
     pub secret: Secret,
     /// The Random Vector of this message: 16 octets or more, never used twice.
     pub random_vector: Vec<u8>,
-    /// The attributes to hide; those that must not be hidden stay open.
+    /// The attribute types to hide. Types that must not be hidden are sent in clear text.
     pub attributes: Vec<u16>,
-    /// Octets of padding after each value, to cover its length.
+    /// Octets of padding after each value, to conceal its length.
     pub padding: usize,
 }
 
@@ -31,15 +32,15 @@ pub enum HidingError {
     /// No secret is configured for this peer.
     #[error("no shared secret is configured")]
     NoSecret,
-    /// No Random Vector AVP stands before it.
+    /// No Random Vector AVP precedes the hidden AVP.
     #[error("no Random Vector AVP precedes it")]
     NoRandomVector,
-    /// The length inside does not fit: mostly a wrong secret.
+    /// The decrypted length field is invalid, usually because the secret is wrong.
     #[error("invalid length after decryption; check the tunnel secret")]
     Length,
 }
 
-/// Hides `value`, followed by `padding` octets. A value too long to be hidden is cut.
+/// Hides `value`, followed by `padding` octets. A value that is too long for an AVP is truncated.
 pub fn hide(attribute: u16, value: &[u8], padding: usize, secret: &Secret, random_vector: &[u8]) -> Vec<u8> {
     let value = &value[..value.len().min(MAX_VALUE_LEN - 2)];
     let padding = padding.min(MAX_VALUE_LEN - 2 - value.len());
@@ -51,7 +52,7 @@ pub fn hide(attribute: u16, value: &[u8], padding: usize, secret: &Secret, rando
     octets
 }
 
-/// The value that was hidden in `hidden`.
+/// Decrypts a hidden value.
 pub fn unhide(
     attribute: u16,
     hidden: &[u8],

@@ -1,5 +1,5 @@
-//! Attribute-value pairs (RFC 2661 §4.1): the octets on the wire, the table of what is known, hiding, and the
-//! values that are more than a number or a string.
+//! Attribute-value pairs (RFC 2661 §4.1): the wire format, the table of known attributes, hiding, and
+//! structured values.
 //!
 //! ```text
 //!  0                   1                   2                   3
@@ -34,11 +34,11 @@ pub(crate) use vendor::MAX_VENDOR_AVPS;
 pub use vendor::VendorAvp;
 pub(crate) use writer::Writer;
 
-/// What the decoder of a message must know of the peer.
+/// The per-peer settings for decoding a message.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Context<'a> {
     /// The secret shared with the peer, for hidden AVPs.
     pub secret: Option<&'a crate::Secret>,
-    /// Tolerate unknown mandatory AVPs of vendors, and a missing framing or speed, as some LACs need.
+    /// Tolerate unknown mandatory vendor AVPs, and missing framing or speed AVPs. Some LACs need this.
     pub permissive: bool,
 }

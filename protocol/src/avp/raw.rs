@@ -1,4 +1,4 @@
-//! One AVP as the wire carries it, and the walk over a message's body (RFC 2661 §4.1).
+//! The wire format of one AVP, and an iterator over the AVPs of a message (RFC 2661 §4.1).
 
 const MANDATORY: u16 = 0x8000;
 const HIDDEN: u16 = 0x4000;
@@ -10,14 +10,14 @@ pub(crate) const AVP_HEADER_LEN: usize = 6;
 /// Octets of the longest value that the 10-bit length allows.
 pub const MAX_VALUE_LEN: usize = LENGTH as usize - AVP_HEADER_LEN;
 
-/// An AVP with its value still raw, perhaps hidden.
+/// An AVP whose value is not decoded, and may be hidden.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Avp<'a> {
-    /// M: the session or tunnel must go if the AVP is not recognised.
+    /// M: the session or tunnel must be cleared if the AVP is not recognised.
     pub mandatory: bool,
     /// H: the value is hidden.
     pub hidden: bool,
-    /// A reserved bit is set, for which the AVP counts as not recognised.
+    /// A reserved bit is set, so the AVP is treated as unrecognised.
     pub reserved: bool,
     /// Vendor id, 0 for the IETF.
     pub vendor: u16,
@@ -27,7 +27,7 @@ pub struct Avp<'a> {
     pub value: &'a [u8],
 }
 
-/// The rest of a body is no AVP.
+/// The rest of the body is not a complete AVP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truncated {
     /// An AVP's length is below 6 or runs past the message's end.
@@ -36,14 +36,14 @@ pub enum Truncated {
     Leftover,
 }
 
-/// The AVPs of a body in order. After [`Truncated`] it ends.
+/// An iterator over the AVPs of a body. It ends after a [`Truncated`] error.
 #[derive(Clone, Debug)]
 pub struct Avps<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Avps<'a> {
-    /// Walks over `body`, the octets after the control header.
+    /// Iterates over `body`, the octets after the control header.
     pub fn new(body: &'a [u8]) -> Self {
         Self { rest: body }
     }

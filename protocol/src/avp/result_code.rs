@@ -5,11 +5,12 @@ use crate::iana::error_code;
 /// Why a tunnel or a session ends.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ResultCode {
-    /// `iana::stop_result` or `iana::call_result`.
+    /// A code from `iana::stop_result` or `iana::call_result`.
     pub result: u16,
-    /// `iana::error_code`; absent in the short form.
+    /// A code from `iana::error_code`. The short form of the AVP has none.
     pub error: Option<u16>,
-    /// UTF-8 by the RFC, but a peer's may be anything: escape it in logs. Not sent without an error code.
+    /// The error message. The RFC specifies UTF-8, but a peer may send anything, so escape it in logs. On the
+    /// wire it always follows an error code, which is 0 if `error` is `None`.
     pub text: Vec<u8>,
 }
 
@@ -41,7 +42,7 @@ impl ResultCode {
         value
     }
 
-    /// Reads a value whose length the table has checked.
+    /// Decodes a value whose length has already been validated.
     pub(crate) fn from_value(value: &[u8]) -> Option<Self> {
         let (result, rest) = value.split_first_chunk::<2>()?;
         let result = u16::from_be_bytes(*result);

@@ -1,9 +1,9 @@
-//! The table of known attributes (RFC 2661 §4.4; 46: RFC 3145): default of M, whether H may be set, and what
-//! the value must look like before hiding.
+//! The table of known AVPs (RFC 2661 §4.4; type 46: RFC 3145). For each, it has the default M bit, whether
+//! the AVP may be hidden, and the valid format of the unhidden value.
 
 use crate::iana::attribute::*;
 
-/// What a value must look like.
+/// The valid format of an AVP's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// This many octets.
@@ -12,11 +12,11 @@ pub(crate) enum Shape {
     AtLeast(usize),
     /// Two octets that are not both zero: an id or a window.
     NonZero,
-    /// A result code: two octets, or two and an error code and perhaps a text.
+    /// A result code of two octets, optionally followed by an error code and a text.
     ResultCode,
 }
 
-/// Why a value does not have its shape.
+/// Why a value does not match its format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Misfit {
     Length,
@@ -41,11 +41,11 @@ impl Shape {
     }
 }
 
-/// One row of the table.
+/// The rules for one attribute type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spec {
     pub(crate) attribute: u16,
-    /// M as this side sends it.
+    /// The M bit to set when sending.
     pub(crate) mandatory: bool,
     pub(crate) hideable: bool,
     pub(crate) shape: Shape,
@@ -107,7 +107,7 @@ const TABLE: &[Spec] = &[
     row(CONNECT_SPEED_UPDATE_ENABLE, 0, 'y', AtLeast(0)),
 ];
 
-/// What version 3 adds or changes (RFC 3931 §5.4). `mandatory` is not used.
+/// The AVPs that L2TPv3 adds or changes (RFC 3931 §5.4). `mandatory` is not used.
 const V3_TABLE: &[Spec] = {
     use crate::v3::iana::attribute::*;
     &[
@@ -132,7 +132,7 @@ const V3_TABLE: &[Spec] = {
     ]
 };
 
-/// The row for an attribute in a version 3 message. Peers also send attributes of version 2.
+/// Returns the rules for an attribute in an L2TPv3 message. Peers also send L2TPv2 attributes there.
 pub(crate) fn v3_spec(attribute: u16) -> Option<&'static Spec> {
     V3_TABLE
         .iter()
@@ -140,7 +140,7 @@ pub(crate) fn v3_spec(attribute: u16) -> Option<&'static Spec> {
         .or_else(|| spec(attribute))
 }
 
-/// The table's row for an attribute of vendor 0.
+/// Returns the rules for an attribute of vendor 0.
 pub(crate) fn spec(attribute: u16) -> Option<&'static Spec> {
     let row = TABLE
         .binary_search_by_key(&attribute, |spec| spec.attribute)

@@ -1,4 +1,4 @@
-//! Attributes of vendors, kept as they came: the access line information of RFC 5515 in the ICRQ.
+//! Vendor-specific AVPs, which are stored undecoded: the access line information of RFC 5515 in the ICRQ.
 
 /// An AVP of a vendor, opaque to this crate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,5 +11,5 @@ pub struct VendorAvp {
     pub value: Vec<u8>,
 }
 
-/// Vendor AVPs of one message that are kept; further ones are ignored.
+/// Maximum number of vendor AVPs stored per message. Further ones are ignored.
 pub(crate) const MAX_VENDOR_AVPS: usize = 32;

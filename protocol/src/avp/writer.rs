@@ -1,4 +1,5 @@
-//! Writes a control message: header, Message Type, AVPs with M and H as the table and the policy say.
+//! Encodes a control message: header, Message Type and further AVPs. The M and H bits follow the AVP table
+//! and the hiding settings.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
 use crate::iana::attribute::{MESSAGE_TYPE, RANDOM_VECTOR};
 use crate::iana::{MessageType, VENDOR_IETF};
 
-/// A message under construction. A value beyond 1,017 octets is cut, which only names and texts can reach.
+/// A message under construction. Values are truncated to 1,017 octets, which affects only names and texts.
 pub(crate) struct Writer<'a> {
     header: ControlHeader,
     out: Vec<u8>,
@@ -79,7 +80,7 @@ impl<'a> Writer<'a> {
         self.optional_octets(attribute, value.map(u32::to_be_bytes));
     }
 
-    /// Vendor AVPs go out with M clear and open, as RFC 5515 §5 advises.
+    /// Writes a vendor AVP unhidden and with M clear, as RFC 5515 §5 advises.
     pub(crate) fn vendor(&mut self, vendor_avp: &VendorAvp) {
         let value = &vendor_avp.value[..vendor_avp.value.len().min(MAX_VALUE_LEN)];
         let avp = Avp {
@@ -93,7 +94,7 @@ impl<'a> Writer<'a> {
         avp.encode(&mut self.out);
     }
 
-    /// The finished message.
+    /// Writes the header and returns the encoded message.
     pub(crate) fn finish(mut self) -> Vec<u8> {
         let header = self.header.encode(self.out.len() - CONTROL_HEADER_LEN);
         self.out[..CONTROL_HEADER_LEN].copy_from_slice(&header);

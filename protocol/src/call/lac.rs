@@ -1,4 +1,4 @@
-//! The incoming call at the LAC (RFC 2661 §7.4.1). It decides; the connection acts.
+//! The LAC's state machine for incoming calls (RFC 2661 §7.4.1). The connection carries out the actions.
 //!
 //! | state | event | action | next |
 //! |---|---|---|---|
@@ -15,18 +15,18 @@
 //! | established | ICRQ, ICRP, ICCN | send CDN, clean up | idle |
 //! | established | line drop or close | send CDN, clean up | idle |
 //!
-//! In wait-tunnel the peer cannot name the session yet; a message that does is ignored.
+//! In wait-tunnel the peer has not received the session ID yet, so messages for that ID are ignored.
 
 use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
-/// The table above.
+/// Returns the action and the next state for an input.
 pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
     match state {
         State::Idle => idle(input),
         State::WaitTunnel => wait_tunnel(input),
         State::WaitReply => wait_reply(input),
         State::Established => unexpected(State::Established, input),
-        // A state of the LNS's machine: no call at a LAC is ever in it.
+        // Only the LNS uses this state for incoming calls.
         State::WaitConnect => (Action::CleanUp, State::Idle),
     }
 }

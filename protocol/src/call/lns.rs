@@ -1,4 +1,4 @@
-//! The incoming call at the LNS (RFC 2661 §7.4.2). It decides; the connection acts.
+//! The LNS's state machine for incoming calls (RFC 2661 §7.4.2). The connection carries out the actions.
 //!
 //! | state | event | action | next |
 //! |---|---|---|---|
@@ -13,17 +13,17 @@
 //! | any | CDN | clean up | idle |
 //! | wait-connect, established | local close | send CDN, clean up | idle |
 //!
-//! An OCRP or OCCN for an incoming call counts as an ICRP that is not acceptable.
+//! An OCRP or OCCN for an incoming call is treated as an unacceptable ICRP.
 
 use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
-/// The table above.
+/// Returns the action and the next state for an input.
 pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
     match state {
         State::Idle => idle(input),
         State::WaitConnect => wait_connect(input),
         State::Established => unexpected(State::Established, input),
-        // States of the LAC's machine: no call at an LNS is ever in one.
+        // Only the LAC uses these states for incoming calls.
         State::WaitTunnel | State::WaitReply => (Action::CleanUp, State::Idle),
     }
 }

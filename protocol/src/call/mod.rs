@@ -1,6 +1,6 @@
-//! Calls of one tunnel (RFC 2661 §7.4 and §7.5): their state machines, and the table that finds them.
+//! The calls of one tunnel (RFC 2661 §7.4 and §7.5): their state machines and their lookup table.
 //!
-//! A state machine only decides; the connection sends the messages.
+//! A state machine only returns an action. The connection sends the messages.
 
 mod lac;
 mod lns;
@@ -32,10 +32,10 @@ pub(crate) enum Direction {
     Outgoing,
 }
 
-/// Where a call stands.
+/// The state of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallState {
-    /// No call: not yet, or no longer.
+    /// The call has not started, or has ended.
     Idle,
     /// The request waits for the tunnel to open.
     WaitTunnel,
@@ -47,7 +47,8 @@ pub enum CallState {
     Established,
 }
 
-/// What happens to a call. The request is its ICRQ or OCRQ, the reply its ICRP or OCRP, and "connected" its ICCN or OCCN.
+/// An event for a call's state machine. The request is an ICRQ or OCRQ, the reply an ICRP or OCRP, and
+/// "connected" an ICCN or OCCN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallInput {
     RequestAcceptable,
@@ -57,16 +58,16 @@ pub(crate) enum CallInput {
     ConnectedAcceptable,
     ConnectedRefused,
     Cdn,
-    /// An operator, a timer, or a message at fault.
+    /// A local close, caused by an operator, a timeout or an invalid message.
     Close,
-    /// This side wants to request a call.
+    /// This side requests a call.
     Dial,
     TunnelOpen,
     /// The called party of an outgoing call has answered.
     Answered,
 }
 
-/// What is to be done.
+/// The action that a state transition requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallAction {
     Nothing,
@@ -79,7 +80,7 @@ pub(crate) enum CallAction {
     CleanUp,
 }
 
-/// The decision of the state machine for this direction and role.
+/// Returns the action and the next state, from the state machine for this direction and role.
 pub(crate) fn transition(
     (direction, role): (Direction, CallRole),
     state: CallState,
@@ -93,27 +94,28 @@ pub(crate) fn transition(
     }
 }
 
-/// What a LAC tells of a call that it brings.
+/// The messages with which a LAC sets up an incoming call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dial {
-    /// Sent first; its session id is set by the connection.
+    /// The call request. The connection sets its session ID.
     pub icrq: Icrq,
-    /// Sent when the LNS takes the call.
+    /// Sent when the LNS accepts the call.
     pub iccn: Iccn,
-    /// Hides the subscriber's response or password in the ICCN, with the tunnel's secret: 16 random octets, never used before.
+    /// The Random Vector for hiding the subscriber's response or password in the ICCN with the tunnel's
+    /// secret. It must be random and never reused.
     pub random_vector: Option<[u8; 16]>,
 }
 
-/// One call, 40 octets: a node holds a hundred thousand.
+/// The state of one call. It is limited to 40 bytes, because a node holds a hundred thousand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
     pub(crate) peer: Option<SessionId>,
     pub(crate) direction: Direction,
     pub(crate) role: CallRole,
     pub(crate) state: CallState,
-    /// When an unfinished call is given up.
+    /// When the call's setup times out.
     pub(crate) deadline: Option<Duration>,
-    /// What this side has yet to send of a call that it requests.
+    /// The messages still to be sent for a locally requested call.
     pub(crate) request: Option<Box<Request>>,
 }
 
@@ -125,7 +127,7 @@ pub(crate) enum Request {
 }
 
 impl Call {
-    /// A call in the state that `input` leads to from idle.
+    /// Creates a call by applying `input` to the idle state.
     pub(crate) fn new(machine: (Direction, CallRole), input: CallInput) -> Self {
         Self {
             peer: None,
@@ -182,28 +184,28 @@ impl Call {
     }
 }
 
-/// A call as the session's row keeps it.
+/// The persistent state of a call, as stored in the session's row.
 ///
-/// Role and state tell an outgoing call from an incoming one. For that reason, an LNS that waits for an OCCN appears in
-/// [`CallState::WaitReply`], with `peer` set. An OCRQ that waits for its tunnel is not kept: after a restore, that call
-/// is closed when the tunnel opens.
+/// The direction is not stored, but inferred from role and state. For that reason, an LNS that waits for an
+/// OCCN appears in [`CallState::WaitReply`], with `peer` set. An OCRQ that waits for its tunnel is not
+/// stored: after a restore, that call is closed when the tunnel opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallSnapshot {
-    /// Our session id.
+    /// The local session ID.
     pub local: SessionId,
     /// The peer's session id, once known.
     pub peer: Option<SessionId>,
-    /// Which end this is.
+    /// This side's role in the call.
     pub role: CallRole,
-    /// Where it stands.
+    /// The state of the call.
     pub state: CallState,
-    /// When an unfinished call is given up, by the clock of `now`.
+    /// When the call's setup times out, on the clock of `now`.
     pub deadline: Option<Duration>,
-    /// LAC: what is still to be told.
+    /// On a LAC: the setup messages that are still to be sent.
     pub dial: Option<Box<Dial>>,
 }
 
-/// Any input, in a call that the peer knows, other than the one that advances the call.
+/// Handles any input that does not advance the call's setup, once the peer is aware of the call.
 fn unexpected(state: CallState, input: CallInput) -> (CallAction, CallState) {
     match input {
         CallInput::Cdn => (CallAction::CleanUp, CallState::Idle),

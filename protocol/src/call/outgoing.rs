@@ -1,5 +1,5 @@
-//! The state machines of outgoing calls (RFC 2661 §7.5). An ICRP or ICCN for such a call counts as an OCRP that is not
-//! acceptable.
+//! The state machines of outgoing calls (RFC 2661 §7.5). An ICRP or ICCN for such a call is treated as an
+//! unacceptable OCRP.
 
 use super::{CallAction as Action, CallInput as Input, CallState as State, unexpected};
 
@@ -51,7 +51,7 @@ pub(super) fn at_lns(state: State, input: Input) -> (Action, State) {
         (State::Idle, Input::ConnectedAcceptable | Input::ConnectedRefused) => CLEAN_UP,
         (State::WaitTunnel, Input::TunnelOpen) => (Action::SendRequest, State::WaitReply),
         (State::WaitTunnel, Input::Close) => CLEAN_UP,
-        // The peer cannot know the session yet.
+        // The peer has not received the session ID yet.
         (State::Idle | State::WaitTunnel, _) => (Action::Nothing, state),
         (State::WaitReply, Input::Reply) => (Action::Nothing, State::WaitConnect),
         (State::WaitConnect, Input::ConnectedAcceptable) => (Action::Connect, State::Established),
@@ -67,9 +67,9 @@ mod tests {
     use super::super::tests::INPUTS;
     use super::*;
 
-    /// Checks a row of a table. Each letter is the cell for one input: OCRQ (acceptable, not), OCRP (acceptable, not),
-    /// OCCN (acceptable, not), CDN, close, dial, tunnel open, answered. `D` sends a CDN, `c` cleans up, `-` changes
-    /// nothing, and `>` is `advance`.
+    /// Checks a row of a table. Each letter is the cell for one input: OCRQ (acceptable, not), OCRP
+    /// (acceptable, not), OCCN (acceptable, not), CDN, close, dial, tunnel open, answered. `D` sends a CDN,
+    /// `c` cleans up, `-` changes nothing, and `>` is `advance`.
     fn assert_row(
         machine: fn(State, Input) -> (Action, State),
         state: State,

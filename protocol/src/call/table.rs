@@ -1,6 +1,7 @@
-//! The calls of one tunnel, by our session id and by the peer's, and their deadlines.
+//! The calls of one tunnel, indexed by local session ID, peer session ID and deadline.
 //!
-//! Bounded by the id space: 65,535 calls and 65,535 requests a tunnel; the caller sets lower limits.
+//! The ID space limits a tunnel to 65,535 calls and 65,535 pending requests. The application sets lower
+//! limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use super::{Call, CallSnapshot, CallState, Direction};
 use crate::ids::SessionId;
 
-/// All calls of a tunnel, and the requests that the caller has not answered yet.
+/// All calls of a tunnel, and the peer's requests that the application has not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     by_local: BTreeMap<SessionId, Call>,
@@ -48,7 +49,7 @@ impl Calls {
         self.by_peer.get(&peer).copied()
     }
 
-    /// Notes the peer's ID for a call that this side has requested. Only the first one counts.
+    /// Records the peer's session ID for a locally requested call, unless it is already set.
     pub(crate) fn learn_peer(&mut self, local: SessionId, peer: SessionId) {
         if let Some(call) = self.by_local.get_mut(&local).filter(|call| call.peer.is_none()) {
             call.peer = Some(peer);
@@ -60,7 +61,8 @@ impl Calls {
         self.by_local.len()
     }
 
-    /// An id that no call has, for a call that is refused before it got one. Mostly the one after the highest.
+    /// Returns an unused session ID, for refusing a call that has none yet. Usually this is the highest ID in
+    /// use plus one.
     pub(crate) fn free_id(&self) -> Option<SessionId> {
         let highest = self.by_local.last_key_value().map_or(0, |(local, _)| local.get());
         let next = highest.checked_add(1).and_then(SessionId::new);
@@ -88,7 +90,7 @@ impl Calls {
         self.requests.get(&peer).copied()
     }
 
-    /// Whether the peer's request was still unanswered.
+    /// Removes the peer's pending request. Returns whether there was one.
     pub(crate) fn take_request(&mut self, peer: SessionId) -> bool {
         self.requests.remove(&peer).is_some()
     }
@@ -97,7 +99,7 @@ impl Calls {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// A call whose deadline has passed.
+    /// Returns a call whose deadline has passed.
     pub(crate) fn expired(&self, now: Duration) -> Option<SessionId> {
         self.deadlines
             .first()

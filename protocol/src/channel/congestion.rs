@@ -1,20 +1,21 @@
 //! Slow start and congestion avoidance of the control channel (RFC 2661 appendix A).
 
-/// How many messages may be unacknowledged, as far as the path is known to bear them.
+/// The congestion window, which limits the number of unacknowledged messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Congestion {
-    /// Messages, at least 1, never above `limit`.
+    /// The window in messages, between 1 and `limit`.
     window: u16,
-    /// Below it the window grows by one an acknowledgement, from it on by one a window.
+    /// The slow start threshold. Below it, the window grows by one per acknowledgement, and above it by one
+    /// per full window.
     threshold: u16,
-    /// The peer's receive window, messages.
+    /// The peer's receive window, in messages.
     limit: u16,
     /// Acknowledgements since the window last grew, while above the threshold.
     credit: u16,
 }
 
 impl Congestion {
-    /// Slow start towards the peer's window of `limit` messages.
+    /// Begins slow start, up to the peer's window of `limit` messages.
     pub(super) fn new(limit: u16) -> Self {
         let limit = limit.max(1);
         Self {
@@ -25,19 +26,19 @@ impl Congestion {
         }
     }
 
-    /// The peer has told its window; what was learnt of the path stays.
+    /// Sets the peer's advertised window. The congestion window is kept, but capped at the new limit.
     pub(super) fn set_limit(&mut self, limit: u16) {
         self.limit = limit.max(1);
         self.threshold = self.limit;
         self.window = self.window.min(self.limit);
     }
 
-    /// Messages that may be unacknowledged.
+    /// Returns how many messages may be unacknowledged.
     pub(super) fn window(&self) -> u16 {
         self.window
     }
 
-    /// `count` messages were acknowledged.
+    /// Grows the window for `count` acknowledged messages.
     pub(super) fn acknowledged(&mut self, count: u16) {
         for _ in 0..count.min(self.limit) {
             if self.window >= self.limit {
@@ -55,7 +56,7 @@ impl Congestion {
         }
     }
 
-    /// A message had to be sent again.
+    /// Returns to slow start after a retransmission.
     pub(super) fn lost(&mut self) {
         self.threshold = (self.window / 2).max(1);
         self.window = 1;

@@ -1,8 +1,9 @@
-//! The reliable control channel (RFC 2661 §5.8 and appendix A) with a commit gate.
+//! The reliable control channel (RFC 2661 §5.8 and appendix A), with a commit gate.
 //!
-//! In order and exactly once, both ways. Two things leave only after [`Channel::accept`]: an Nr that acknowledges
-//! something new, and a message that takes a new Ns. Retransmissions, and the repeated acknowledgement that a
-//! duplicate asks for, need no gate: they say nothing that was not said before.
+//! Messages are delivered in order and exactly once in both directions. The commit gate holds back a new Nr,
+//! and every message with a new Ns, until the application has stored that state and calls
+//! [`Channel::accept`]. Retransmissions and repeated acknowledgements of duplicates are not held, because
+//! they carry nothing new.
 
 mod congestion;
 mod receiver;
@@ -20,19 +21,19 @@ use crate::ids::{SessionId, TunnelId};
 pub(crate) use sender::NoAnswer;
 use sender::Sender;
 
-/// When a message is sent again, and when its sender gives up.
+/// The retransmission settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
-    /// Until the first retransmission; doubled for each further one.
+    /// The delay before the first retransmission. It doubles for each further one.
     pub(crate) first: Duration,
-    /// The doubling stops here.
+    /// The maximum delay.
     pub(crate) cap: Duration,
-    /// Retransmissions of one message before the peer counts as gone.
+    /// Retransmissions of one message before the peer is considered dead.
     pub(crate) max_retransmits: u32,
 }
 
 impl Timing {
-    /// From the `retransmissions`-th retransmission of a message to the next.
+    /// Returns the delay that follows the given number of retransmissions.
     fn interval(&self, retransmissions: u32) -> Duration {
         self.first
             .saturating_mul(2u32.saturating_pow(retransmissions))
@@ -40,45 +41,46 @@ impl Timing {
     }
 }
 
-/// The send queue holds as many messages as it may.
+/// The send queue has reached its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the control channel's send queue is full")]
 pub struct QueueFull;
 
-/// Why a control message had no effect.
+/// Why a control message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DropReason {
-    /// Its header is malformed.
+    /// The header is malformed.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// It is a data message. In version 3, also: it is for another connection, or its digest is wrong.
+    /// The datagram is a data message. In L2TPv3, also a message for another connection or with a wrong
+    /// digest.
     #[error("not a control message")]
     NotControl,
-    /// Its Ns lies beyond our window.
+    /// The Ns is beyond the receive window.
     #[error("Ns {ns} is outside the receive window (expected {expected})")]
     OutOfWindow {
         /// The message's Ns.
         ns: u16,
-        /// The Ns that is due.
+        /// The next expected Ns.
         expected: u16,
     },
-    /// The tunnel and its retention are over.
+    /// The tunnel is closed, and its retention time has passed.
     #[error("the tunnel is closed")]
     Gone,
 }
 
-/// What becomes of a message that was not dropped.
+/// How the receiver classifies a message that it does not drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
-    /// It is the one expected: process it.
+    /// The message is next in sequence, and must be processed.
     Deliver,
-    /// Kept until its predecessors have come.
+    /// The message is out of order, and is buffered until its predecessors arrive.
     Early,
-    /// Processed before; will be acknowledged again.
+    /// The message was processed before, and will be acknowledged again.
     Duplicate,
 }
 
-/// How far a channel has come: what a change of the tunnel's row records (each a sequence number).
+/// The sequence numbers of a control channel, as stored in the tunnel's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The Ns expected next from the peer (RFC 2661's Sr).
@@ -97,7 +99,7 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    /// A new channel: nothing sent, nothing received.
+    /// Creates a channel whose sequence numbers start at 0.
     pub(crate) fn new(timing: Timing, own_window: u16, peer_window: u16) -> Self {
         Self {
             sender: Sender::new(peer_window),
@@ -106,7 +108,8 @@ impl Channel {
         }
     }
 
-    /// A channel as it was stored. Its acknowledgement may never have left, so it is repeated at once.
+    /// Restores a stored channel. The last acknowledgement may never have been sent, so it is repeated
+    /// immediately.
     pub(crate) fn restore(
         timing: Timing,
         own_window: u16,
@@ -136,7 +139,7 @@ impl Channel {
         }
     }
 
-    /// Queues a message. The header's Ns is assigned here; Nr follows when it is sent.
+    /// Queues a message. Its Ns is assigned now, and its Nr when it is sent.
     pub(crate) fn queue(&mut self, encode: impl FnOnce(u16) -> Vec<u8>) -> Result<(), QueueFull> {
         if self.sender.is_full() {
             return Err(QueueFull);
@@ -145,13 +148,13 @@ impl Channel {
         Ok(())
     }
 
-    /// Queues the message that ends the tunnel, for which there is always room.
+    /// Queues the message that ends the tunnel, even if the queue is full.
     pub(crate) fn queue_last(&mut self, encode: impl FnOnce(u16) -> Vec<u8>) {
         let octets = encode(self.sender.queued());
         self.sender.push(octets);
     }
 
-    /// Changes the message with Ns 0, unless it has been released.
+    /// Changes the message with Ns 0, unless it has been released for sending.
     pub(crate) fn amend_first(&mut self, amend: impl FnOnce(&mut Vec<u8>)) {
         self.sender.amend_first(amend);
     }
@@ -160,23 +163,25 @@ impl Channel {
         self.sender.messages_from(ns)
     }
 
-    /// Nothing waits for an acknowledgement.
+    /// Returns whether all queued messages are acknowledged.
     pub(crate) fn is_idle(&self) -> bool {
         self.sender.is_empty()
     }
 
-    /// The gate: `progress` is accepted. What lies outside of what happened is ignored.
+    /// Opens the commit gate up to `progress`. Sequence numbers that are outdated or not reached yet are
+    /// ignored.
     pub(crate) fn accept(&mut self, progress: Progress) {
         self.receiver.accept(progress.received);
         self.sender.release(progress.queued);
     }
 
-    /// Takes the Nr of any control message. Whether it acknowledged anything new.
+    /// Processes the Nr of a received control message. Returns whether it acknowledged anything new.
     pub(crate) fn acknowledge(&mut self, now: Duration, nr: u16) -> bool {
         self.sender.acknowledge(now, nr, &self.timing)
     }
 
-    /// Judges a message with a body; a ZLB is never passed here. After `Deliver`, [`Self::next_early`] is drained.
+    /// Classifies a message by its Ns. Must not be called for a ZLB. After `Deliver`, the caller must drain
+    /// [`Self::next_early`].
     pub(crate) fn receive(
         &mut self,
         ns: u16,
@@ -198,7 +203,8 @@ impl Channel {
         self.receiver.next_early()
     }
 
-    /// The next datagram that may leave: a message, else the acknowledgement that is owed as a ZLB to `peer`.
+    /// Returns the next datagram to send: a queued message, or else a ZLB to `peer` if an acknowledgement is
+    /// pending.
     pub(crate) fn poll_transmit(&mut self, now: Duration, peer: Option<TunnelId>) -> Option<Vec<u8>> {
         let nr = self.receiver.accepted();
         if let Some(message) = self.sender.poll(now, nr, &self.timing) {

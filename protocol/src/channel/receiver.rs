@@ -1,13 +1,15 @@
-//! The receiving half of the control channel (RFC 2661 §5.8): order, duplicates, and what may be acknowledged.
+//! The receiving half of the control channel (RFC 2661 §5.8): reordering, duplicate detection and
+//! acknowledgements.
 //!
-//! `received` counts what was processed, `accepted` what may be acknowledged. The commit gate moves the second up
-//! to the first. An Nr that was never accepted never leaves.
+//! There are two receive sequence numbers: `received` for processed messages, and `accepted` for those that
+//! may be acknowledged. The commit gate advances `accepted` up to `received`. Only `accepted` is ever sent as
+//! Nr.
 
 use super::{Delivery, DropReason};
 use crate::ids::SessionId;
 use crate::sequence::{distance, is_before};
 
-/// A message that came before its predecessors.
+/// A message that arrived before its predecessors.
 pub(crate) struct Early {
     ns: u16,
     pub(crate) session: Option<SessionId>,
@@ -17,13 +19,14 @@ pub(crate) struct Early {
 pub(super) struct Receiver {
     received: u16,
     accepted: u16,
-    /// The highest Nr that the peer can have seen: `accepted`, or the target of a skip that is not accepted yet.
+    /// The highest Nr that the peer can have seen: `accepted`, or the target of a skip that is not accepted
+    /// yet.
     window_start: u16,
-    /// The last Nr that left.
+    /// The last Nr that was sent.
     acknowledged: u16,
-    /// An acknowledgement is owed although it says nothing new.
+    /// The acknowledgement must be repeated, although Nr has not changed.
     repeat: bool,
-    /// Our own window, messages: what a peer may send ahead, and so the bound of `early`.
+    /// The local receive window in messages, which also bounds `early`.
     window: u16,
     early: Vec<Early>,
 }
@@ -49,7 +52,7 @@ impl Receiver {
         self.accepted
     }
 
-    /// Judges a message with a body. `Deliver` counts it as received.
+    /// Classifies a non-ZLB message by its Ns. `Deliver` advances the expected Ns.
     pub(super) fn receive(
         &mut self,
         ns: u16,
@@ -61,7 +64,7 @@ impl Receiver {
             return Ok(Delivery::Duplicate);
         }
         let ahead = distance(ns, self.received);
-        // Counted from what the peer can know to be acknowledged, nobody sends further ahead than our window.
+        // A correct peer stays within the window, which starts at the highest Nr that it can have seen.
         if distance(ns, self.window_start) >= self.window {
             return Err(DropReason::OutOfWindow {
                 ns,
@@ -82,14 +85,14 @@ impl Receiver {
         Ok(Delivery::Early)
     }
 
-    /// The early message whose turn it is now; it counts as received.
+    /// Removes the buffered message that is now next in sequence, and advances the expected Ns.
     pub(super) fn next_early(&mut self) -> Option<Early> {
         let index = self.early.iter().position(|early| early.ns == self.received)?;
         self.received = self.received.wrapping_add(1);
         Some(self.early.swap_remove(index))
     }
 
-    /// Messages below `nr` may be acknowledged.
+    /// Allows the messages below `nr` to be acknowledged.
     pub(super) fn accept(&mut self, nr: u16) {
         if distance(nr, self.accepted) <= distance(self.received, self.accepted) {
             self.accepted = nr;
@@ -99,7 +102,7 @@ impl Receiver {
         }
     }
 
-    /// Expects `ns` next, if that is ahead.
+    /// Advances the expected Ns to `ns`, if that is ahead.
     pub(super) fn skip_to(&mut self, ns: u16) {
         if is_before(self.received, ns) && !is_before(ns, self.accepted) {
             (self.received, self.window_start) = (ns, ns);
@@ -116,7 +119,7 @@ impl Receiver {
         self.repeat || self.acknowledged != self.accepted
     }
 
-    /// The accepted Nr left, in whatever message.
+    /// Records that the accepted Nr was sent, in a ZLB or another message.
     pub(super) fn acknowledgement_sent(&mut self) {
         self.repeat = false;
         self.acknowledged = self.accepted;

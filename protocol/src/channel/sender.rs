@@ -1,14 +1,14 @@
-//! The sending half of the control channel (RFC 2661 §5.8): queue, window, retransmission.
+//! The sending half of the control channel (RFC 2661 §5.8): queue, window and retransmission.
 //!
 //! ```text
 //!      oldest          next           highest        released         queued
-//!        |  in flight   | to be sent   |  may leave    |  held          |
+//!        |  in flight   |  to resend   |  may be sent  |  held          |
 //!  ------+--------------+- - - - - - - +---------------+----------------+--> Ns
-//!        acknowledged before           never sent before
+//!        |     sent at least once      |           never sent           |
 //! ```
 //!
-//! An Ns is assigned when a message is queued. It leaves once it is *released*, which is what the commit gate
-//! decides, and the window has room. When the timer of the oldest message runs out, sending goes back to it.
+//! A message gets its Ns when it is queued. It is sent once the commit gate has *released* it and the window
+//! allows. When the oldest message times out, sending restarts from that message (go-back-N).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
 use crate::iana::MessageType;
 use crate::sequence::distance;
 
-/// Messages that may wait for their acknowledgement or for the window, whichever the peer.
+/// Maximum number of unsent and unacknowledged messages, regardless of the peer's window.
 pub(super) const SEND_QUEUE_MESSAGES: usize = 4096;
 
-/// The retransmissions are used up without an acknowledgement.
+/// The peer did not acknowledge a message after all retransmissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoAnswer;
 
@@ -52,7 +52,7 @@ impl Sender {
         }
     }
 
-    /// As it was stored: all that was queued was released, and may have left.
+    /// Restores a stored sender. All queued messages are treated as released and possibly sent.
     pub(super) fn restore(peer_window: u16, oldest: u16, messages: impl Iterator<Item = Box<[u8]>>) -> Self {
         let queue: VecDeque<_> = messages.collect();
         let end = oldest.wrapping_add(queue.len() as u16);
@@ -75,7 +75,7 @@ impl Sender {
         self.oldest.wrapping_add(self.queue.len() as u16)
     }
 
-    /// The Ns that a ZLB carries: of the first message that has never left.
+    /// Returns the Ns of the first message that has never been sent. A ZLB carries this Ns.
     pub(super) fn highest(&self) -> u16 {
         self.highest
     }
@@ -108,10 +108,10 @@ impl Sender {
         }
     }
 
-    /// Messages with this Ns or a later one.
+    /// Returns the queued messages from Ns `ns` on.
     pub(super) fn messages_from(&self, ns: u16) -> impl Iterator<Item = (u16, &[u8])> {
         let offset = usize::from(distance(ns, self.oldest));
-        // An Ns before the oldest is far ahead, modulo 65536: then all of the queue is meant.
+        // An Ns before the oldest message wraps to a large offset, and selects the whole queue.
         let skip = if offset > self.queue.len() { 0 } else { offset };
         let first = self.oldest.wrapping_add(skip as u16);
         self.queue
@@ -121,7 +121,7 @@ impl Sender {
             .map(move |(index, octets)| (first.wrapping_add(index as u16), octets.as_ref()))
     }
 
-    /// Lets messages below `ns` leave. Never takes a release back.
+    /// Allows the messages below `ns` to be sent. Never revokes a release.
     pub(super) fn release(&mut self, ns: u16) {
         let ahead = distance(ns, self.oldest);
         if usize::from(ahead) <= self.queue.len() && ahead > distance(self.released, self.oldest) {
@@ -136,7 +136,8 @@ impl Sender {
         }
     }
 
-    /// The peer expects `nr` next. Whether that acknowledged anything new; what it cannot mean is ignored.
+    /// Processes the peer's Nr. Returns whether it acknowledged anything new. An Nr outside the sent range is
+    /// ignored.
     pub(super) fn acknowledge(&mut self, now: Duration, nr: u16, timing: &Timing) -> bool {
         let count = distance(nr, self.oldest);
         if count == 0 || count > distance(self.highest, self.oldest) {
@@ -154,7 +155,7 @@ impl Sender {
         true
     }
 
-    /// The next message that may leave, with `nr` in it.
+    /// Returns the next message that may be sent, with its Nr set to `nr`.
     pub(super) fn poll(&mut self, now: Duration, nr: u16, timing: &Timing) -> Option<Vec<u8>> {
         let index = distance(self.next, self.oldest);
         if index >= self.congestion.window() || index >= distance(self.released, self.oldest) {
@@ -175,8 +176,8 @@ impl Sender {
         Some(octets)
     }
 
-    /// Whether this message is an OCCN whose OCRP is unacknowledged. RFC 2661 lets it follow at once, but some peers keep only
-    /// the newest message that they have received, and would miss the OCRP.
+    /// Whether this message is an OCCN whose OCRP is unacknowledged. RFC 2661 lets it follow at once, but
+    /// some peers keep only the newest message that they have received, and would miss the OCRP.
     fn awaits_its_reply(&self, index: usize) -> bool {
         session_of(MessageType::Occn, &self.queue[index]).is_some_and(|session| {
             self.queue

@@ -1,4 +1,4 @@
-//! The rules of the channel, one by one; whole exchanges are in `tests/`.
+//! Unit tests of the reliable control channel. Tests of whole exchanges are in `tests/`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn channel(own_window: u16, peer_window: u16) -> Channel {
     Channel::new(TIMING, own_window, peer_window)
 }
 
-/// A channel whose peer has sent `received` messages, all accepted.
+/// Returns a channel that has received and committed `received` messages.
 fn after(received: u16) -> Channel {
     let progress = Progress {
         received,
@@ -54,7 +54,7 @@ fn open_gate(channel: &mut Channel) {
     channel.accept(channel.progress());
 }
 
-/// (Ns, Nr, is a ZLB) of all that leaves.
+/// Drains the outgoing datagrams, as (Ns, Nr, is a ZLB).
 fn sent(channel: &mut Channel, now: Duration) -> Vec<(u16, u16, bool)> {
     let mut out = Vec::new();
     while let Some(octets) = channel.poll_transmit(now, TunnelId::new(7)) {
@@ -73,7 +73,7 @@ fn receive(channel: &mut Channel, ns: u16) -> Result<Delivery, DropReason> {
 #[test]
 fn s_30_old_ns_is_acknowledged_not_processed() {
     let mut channel = after(16);
-    // The RFC's example: 15 was the last one, so 0..=15 and 32784..=65535 are duplicates.
+    // The RFC's example: the last received Ns was 15, so 0..=15 and 32784..=65535 are duplicates.
     for ns in [15, 0, 65535, 32784] {
         assert_eq!(receive(&mut channel, ns), Ok(Delivery::Duplicate), "{ns}");
         assert_eq!(sent(&mut channel, START), [(0, 16, true)], "{ns}");
@@ -244,7 +244,7 @@ fn after_a_loss_sending_goes_back_to_the_oldest_in_slow_start() {
     let later = START + Duration::from_secs(1);
     channel.handle_timeout(later).expect("not the last");
     assert_eq!(sent(&mut channel, later), [(1, 0, false)]);
-    // The peer had kept message 2: its Nr leaps, and what was sent before still counts.
+    // The peer had buffered message 2, so its Nr also acknowledges that message from before the timeout.
     assert!(channel.acknowledge(later, 3));
     assert_eq!(sent(&mut channel, later).first(), Some(&(3, 0, false)));
 }
@@ -350,7 +350,7 @@ fn a_restored_channel_repeats_at_once_and_knows_what_may_have_left() {
     let mut channel = Channel::restore(TIMING, 4, 4, progress, messages);
     assert_eq!(channel.progress(), progress);
     assert_eq!(sent(&mut channel, START), [(5, 9, false)]);
-    // Its predecessor had sent them all.
+    // The channel may have sent all three messages before it was restored.
     assert!(channel.acknowledge(START, 8));
     assert!(channel.is_idle());
 }

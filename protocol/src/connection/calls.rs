@@ -1,5 +1,5 @@
-//! The calls of a tunnel: the owner's verbs, and what the peer's messages mean for them (RFC 2661 §7.4).
-//! What only outgoing calls need is in `outgoing.rs`.
+//! Call handling in a tunnel: the application's operations, and the handlers for the peer's messages
+//! (RFC 2661 §7.4). The code specific to outgoing calls is in `outgoing.rs`.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::ids::SessionId;
 use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Proxy, Sli, Wen};
 use crate::v3::Pseudowire;
 
-/// The owner's verbs.
+/// The application's operations on calls.
 impl Connection {
-    /// LNS: takes the call that the peer offered as `peer`, as our session `local`.
+    /// LNS: accepts the call with the peer's session ID `peer`, and assigns it the session ID `local`.
     pub fn accept_call(&mut self, now: Duration, peer: SessionId, local: SessionId) -> Result<(), CallError> {
         let icrp = Message::Icrp(Icrp {
             assigned_session_id: local,
@@ -57,7 +57,8 @@ impl Connection {
         Ok(self.send(Some(peer), &refusal)?)
     }
 
-    /// Ends a call. No event follows. If the CDN finds no room the call stays.
+    /// Closes a call without emitting an event. If the send queue is too full for the CDN, the call stays
+    /// open.
     pub fn close_call(&mut self, _now: Duration, local: SessionId, cdn: Cdn) -> Result<(), CallError> {
         let call = self.calls.get(local).ok_or(CallError::Unknown)?;
         let (action, _) = call.transition(CallInput::Close);
@@ -75,7 +76,7 @@ impl Connection {
         Ok(())
     }
 
-    /// LAC: brings a call, as soon as the tunnel is open.
+    /// LAC: requests an incoming call, as soon as the tunnel is open.
     pub fn place_call(&mut self, now: Duration, local: SessionId, dial: Dial) -> Result<(), CallError> {
         let remote_end_id = dial.icrq.call_serial.to_be_bytes().to_vec();
         self.place_pseudowire(
@@ -118,19 +119,20 @@ impl Connection {
         Ok(())
     }
 
-    /// LAC: tells the line's errors.
+    /// LAC: reports the line's error counters in a WEN.
     pub fn send_errors(&mut self, local: SessionId, errors: CallErrors) -> Result<(), CallError> {
         let peer = self.connected_in_v2(local)?;
         Ok(self.send(peer, &Message::Wen(Wen { errors }))?)
     }
 
-    /// LNS: tells the character maps that were negotiated.
+    /// LNS: sends the negotiated ACCM in an SLI.
     pub fn send_link_info(&mut self, local: SessionId, accm: Accm) -> Result<(), CallError> {
         let peer = self.connected_in_v2(local)?;
         Ok(self.send(peer, &Message::Sli(Sli { accm }))?)
     }
 
-    /// Version 3 has other AVPs in a WEN and an SLI.
+    /// Returns the peer's session ID of an established call. Fails in L2TPv3, whose WEN and SLI have
+    /// different AVPs.
     fn connected_in_v2(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
         self.connected(local)
             .and_then(|peer| self.v3.is_none().then_some(peer).ok_or(CallError::Unknown))
@@ -145,7 +147,7 @@ impl Connection {
     }
 }
 
-/// The peer's messages.
+/// Handlers for the peer's call messages.
 impl Connection {
     pub(super) fn on_icrq(&mut self, now: Duration, icrq: Icrq) {
         let peer = icrq.assigned_session_id;
@@ -157,7 +159,7 @@ impl Connection {
         });
     }
 
-    /// An ICRP or OCRP, in which the peer names the call `peer`.
+    /// Handles an ICRP or OCRP, in which the peer assigns the session ID `peer`.
     pub(super) fn on_reply(
         &mut self,
         now: Duration,
@@ -184,7 +186,7 @@ impl Connection {
         }
     }
 
-    /// An ICCN or OCCN. Returns our ID and the peer's if it has established the call.
+    /// Handles an ICCN or OCCN. Returns the local and the peer's session ID if the call is now established.
     pub(super) fn on_connected(
         &mut self,
         now: Duration,
@@ -197,7 +199,8 @@ impl Connection {
         Some((local, self.connected(local).ok()??))
     }
 
-    /// The call that a setup message is for. A message of the other direction ends the call instead.
+    /// Finds the call for a setup message. An outgoing-call message for an incoming call, or the reverse,
+    /// closes the call instead.
     fn addressed(
         &mut self,
         now: Duration,
@@ -214,8 +217,8 @@ impl Connection {
         None
     }
 
-    /// A header's id is trusted over the AVP's; without one, the AVP finds the call. `cdn` is `None` if it was
-    /// unreadable.
+    /// Handles a CDN. The session ID in the header identifies the call, or else the Assigned Session ID AVP.
+    /// `cdn` is `None` if the message was malformed.
     pub(super) fn on_cdn(
         &mut self,
         now: Duration,
@@ -233,7 +236,8 @@ impl Connection {
         } else if session.is_none() && assigned.is_some_and(|peer| self.calls.take_request(peer)) {
             self.closed(None, assigned, end);
         } else if let Some(local) = assigned.filter(|id| session.is_none() && self.awaits_ocrp(*id)) {
-            // A peer that refuses an OCRQ has no ID of its own for the call, and may return ours.
+            // A peer that refuses an OCRQ has no session ID of its own for the call, and may echo the local
+            // one.
             self.step_call(now, local, CallInput::Cdn, end);
         }
     }
@@ -250,7 +254,7 @@ impl Connection {
         }
     }
 
-    /// Of use to a LAC alone; an LNS takes and ignores it.
+    /// Handles an SLI. Only a LAC uses it; an LNS ignores it.
     pub(super) fn on_sli(&mut self, session: Option<SessionId>, accm: Accm) {
         let Some(local) = self.named(session) else { return };
         if self
@@ -262,7 +266,7 @@ impl Connection {
         }
     }
 
-    /// A call's message, other than a CDN, that cannot be accepted.
+    /// Handles an invalid call message other than a CDN.
     pub(super) fn on_faulty_call_message(
         &mut self,
         now: Duration,
@@ -275,11 +279,11 @@ impl Connection {
                 self.replace(now, peer);
                 self.refuse(now, peer, result);
             }
-            // Nobody to answer: the peer did not say by which id it knows the call.
+            // A CDN cannot be addressed without the peer's session ID.
             (Some(MessageType::Icrq | MessageType::Ocrq), None) => {}
             (message, assigned) => {
                 let Some(local) = self.named(session) else { return };
-                // Without its ID in the CDN, the peer may go on dialling.
+                // The CDN needs the peer's session ID, or the peer may keep dialling.
                 if let Some(peer) =
                     assigned.filter(|peer| self.awaits_ocrp(local) && self.calls.by_peer(*peer).is_none())
                 {
@@ -296,9 +300,10 @@ impl Connection {
     }
 }
 
-/// What they share.
+/// Helpers for both the operations and the message handlers.
 impl Connection {
-    /// Feeds a call's machine and does what it decides. `end` is why, should that end the call.
+    /// Applies an input to a call's state machine and performs the resulting action. `end` is the reason if
+    /// that closes the call.
     pub(super) fn step_call(&mut self, now: Duration, local: SessionId, input: CallInput, end: CallEnd) {
         let Some(mut call) = self.calls.remove(local) else {
             return;
@@ -307,7 +312,7 @@ impl Connection {
         call.state = next;
         match action {
             CallAction::Nothing => self.calls.insert(local, call),
-            // Sent by `accept_request`: no call is in the table before its request was accepted.
+            // `accept_request` sends the reply. A call enters the table only after its request is accepted.
             CallAction::SendReply => {}
             CallAction::Connect => {
                 call.deadline = None;
@@ -328,7 +333,8 @@ impl Connection {
         let (session, result) = match end {
             CallEnd::Local(result) => (peer, result),
             CallEnd::Peer(_) => (peer, ResultCode::new(call_result::ADMINISTRATIVE)),
-            // Without a session id in the header, or it would hit the new call; our own id finds the old one.
+            // The peer's session ID in the header would clear the new call. The Assigned Session ID
+            // identifies the old one.
             CallEnd::Replaced => (
                 None,
                 general(error_code::INVALID_SESSION, "session ID reused for a new call"),
@@ -374,7 +380,7 @@ impl Connection {
         self.calls.insert(local, call);
         self.tell(Event::CallAnswered { local, peer });
         if dial.random_vector.is_some() && self.settings.secret.is_none() {
-            // What was to be hidden is not said at all.
+            // Without a secret the response cannot be hidden, so omit all proxy AVPs.
             dial.iccn.proxy = Proxy::default();
         }
         let hiding = dial.random_vector.zip(self.settings.secret.clone());
@@ -392,7 +398,8 @@ impl Connection {
         );
     }
 
-    /// The peer gives `peer` to a new call: what it named before is lost on its side (S-72).
+    /// Closes any call or request that uses the session ID `peer`. The peer has reused that ID, so it has
+    /// lost the old call (S-72).
     pub(super) fn replace(&mut self, now: Duration, peer: SessionId) {
         if self.calls.take_request(peer) {
             self.closed(None, Some(peer), CallEnd::Replaced);
@@ -402,7 +409,7 @@ impl Connection {
         }
     }
 
-    /// Our id, if it names a call.
+    /// Returns the local session ID if a call has it.
     fn named(&self, session: Option<SessionId>) -> Option<SessionId> {
         session.filter(|local| self.calls.get(*local).is_some())
     }
@@ -416,7 +423,8 @@ impl Connection {
         self.send_or_close(now, Some(peer), &refusal);
     }
 
-    /// A CDN must name a session of ours: any that is free will do for a call that never was.
+    /// Builds the CDN that refuses a request. A CDN must carry a local session ID, so any unused one is
+    /// taken.
     fn refusal(&self, cdn: Cdn) -> Message {
         let (action, _) = transition(
             (Direction::Incoming, CallRole::Lns),
@@ -431,7 +439,7 @@ impl Connection {
         })
     }
 
-    /// A state machine error, should the machine find one.
+    /// Builds the close reason to use if the message is unexpected in the call's state.
     fn misplaced(&self, local: SessionId, message: MessageType) -> CallEnd {
         let state = match self.calls.get(local).map_or(CallState::Idle, |call| call.state) {
             CallState::Idle => "idle",

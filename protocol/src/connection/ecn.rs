@@ -1,7 +1,8 @@
 //! The ECN Capability AVP (RFC 9601 §6.1.1.2.1).
 //!
-//! A side that sends it promises to propagate congestion marks from the outer header to the inner packet (RFC 6040 §4.2). The
-//! peer may then copy the inner ECN field to the outer header. The data path is not part of this crate, so the caller decides.
+//! A side that sends it promises to propagate congestion marks from the outer header to the inner packet
+//! (RFC 6040 §4.2). The peer may then copy the inner ECN field to the outer header. The data path is not part
+//! of this crate, so the caller decides.
 
 use super::{Connection, State};
 use crate::avp::{Avp, Avps};
@@ -17,8 +18,8 @@ impl Connection {
         avps.any(|avp| (avp.vendor, avp.attribute) == (VENDOR_IETF, ECN_CAPABILITY))
     }
 
-    /// Adds the AVP to this side's SCCRQ or SCCRP. Call it right after creating the connection: it has no effect once that
-    /// message may have been sent.
+    /// Adds the AVP to this side's SCCRQ or SCCRP. Call it right after creating the connection: it has no
+    /// effect once that message may have been sent.
     pub fn offer_ecn(&mut self) {
         if !matches!(self.state, State::WaitCtlReply | State::WaitCtlConn) {
             return;

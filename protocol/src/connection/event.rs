@@ -1,4 +1,4 @@
-//! What a connection tells its owner.
+//! The events and errors that a connection reports to the application.
 
 use thiserror::Error;
 
@@ -7,62 +7,63 @@ use crate::channel::QueueFull;
 use crate::ids::SessionId;
 use crate::message::{Cdn, Iccn, Icrq, Occn, Ocrq};
 
-/// Something the owner must know. Drained after every input.
+/// An event for the application. Drain the events after every input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The tunnel is open for calls; `Connection::peer` says to whom.
+    /// The tunnel is open for calls. `Connection::peer` describes the peer.
     Established,
-    /// The tunnel is no more, and its calls with it, without a word on each. It goes on acknowledging until
-    /// `Finished`.
+    /// The tunnel and all its calls are closed. The calls get no separate events. The connection keeps
+    /// acknowledging messages until `Finished`.
     Closed(CloseReason),
-    /// The connection may be dropped: it neither takes nor sends anything any more.
+    /// The connection no longer sends or receives anything, and can be dropped.
     Finished,
-    /// LNS: a call is offered. Answer with `accept_call` or `reject_call` before the progress is proposed, since
-    /// a restored connection no longer knows of it.
+    /// LNS: the peer requests a call. Answer with `accept_call` or `reject_call` before proposing the
+    /// progress, because unanswered requests do not survive a restore.
     CallRequested {
         /// The peer's session id.
         peer: SessionId,
-        /// What it tells of the call.
+        /// The peer's request.
         icrq: Box<Icrq>,
     },
-    /// LNS: data may flow. The ICCN is not sent again: keep what is of use.
+    /// LNS: the call is established, and data may flow. The ICCN is delivered only once, so store what is
+    /// needed.
     CallConnected {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
-        /// What the peer tells of the call.
+        /// The peer's ICCN.
         iccn: Box<Iccn>,
     },
-    /// The peer has taken a call that this side requested; data may flow.
+    /// The peer has accepted a locally requested call, and data may flow.
     CallAnswered {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
         /// The peer's session id.
         peer: SessionId,
     },
     /// A call ended other than by `close_call`. `local` is `None` for a request that was not answered yet.
     CallClosed {
-        /// Our session id.
+        /// The local session ID.
         local: Option<SessionId>,
         /// The peer's session id.
         peer: Option<SessionId>,
-        /// Why.
+        /// Why the call ended.
         reason: CallEnd,
     },
-    /// Errors of the line, as the LAC counts them.
+    /// The LAC has reported the line's error counters (WEN).
     WanErrors {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
-        /// Since the call began.
+        /// The counters since the start of the call.
         errors: CallErrors,
     },
-    /// LAC: the character maps to use.
+    /// LAC: the LNS has sent the async control character maps to use (SLI).
     SetLinkInfo {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
-        /// The maps.
+        /// The character maps.
         accm: Accm,
     },
-    /// For the log and the counters: a message was at fault. What had to be done about it was done.
+    /// An invalid message arrived. The connection has already reacted, so this is only for logs and metrics.
     Fault(Fault),
 }
 
@@ -72,37 +73,37 @@ pub enum Event {
 pub enum ExtendedEvent {
     /// An event of the tunnel, of an incoming call, or of any call.
     Basic(Event),
-    /// LAC: the peer asks for an outgoing call. Answer with `accept_outgoing_call` or `reject_call` before the progress is
-    /// proposed, since a restored connection no longer knows of it.
+    /// LAC: the peer requests an outgoing call. Answer with `accept_outgoing_call` or `reject_call` before
+    /// proposing the progress, because unanswered requests do not survive a restore.
     OutgoingCallRequested {
         /// The peer's session id.
         peer: SessionId,
-        /// The number to dial, and how.
+        /// The number to dial and the call's parameters.
         ocrq: Box<Ocrq>,
     },
     /// LNS: the called party has answered; data may flow.
     OutgoingCallConnected {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
         /// The peer's session id.
         peer: SessionId,
         /// The line's speeds, and whether data must carry sequence numbers.
         occn: Occn,
     },
-    /// Version 3: a control message was dropped because of its digest. The peer is told nothing.
+    /// L2TPv3: a control message was silently dropped because its digest was missing or invalid.
     DigestRefused(crate::v3::DigestError),
-    /// Version 3: the connection has refused a request for a session that it cannot serve, with this CDN.
+    /// L2TPv3: the connection has refused an unsupported session request with this result code.
     PseudowireRefused(ResultCode),
     /// Version 3: an SLI has changed [`crate::v3::Pseudowire::peer_status`].
     CircuitStatus {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
     },
     /// LNS: the LAC has reported new speeds for a connected call (RFC 5515 §4.1).
     SpeedsChanged {
-        /// Our session id.
+        /// The local session ID.
         local: SessionId,
-        /// They replace those of the ICCN.
+        /// The new speeds, which replace those of the ICCN.
         speeds: super::Speeds,
     },
 }
@@ -110,40 +111,40 @@ pub enum ExtendedEvent {
 /// Why a tunnel ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CloseReason {
-    /// The peer's StopCCN; `None` if it was unreadable.
+    /// The peer sent a StopCCN. `None` if it was malformed.
     Peer(Option<ResultCode>),
-    /// Our StopCCN.
+    /// This side sent a StopCCN.
     Local(ResultCode),
     /// The peer acknowledged nothing for a full retransmission cycle.
     NoAnswer,
-    /// The peer's SCCRQ won over ours.
+    /// The local SCCRQ lost the tie-breaker comparison.
     TieLost,
 }
 
 /// Why a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallEnd {
-    /// The peer's CDN; `None` if it was unreadable.
+    /// The peer sent a CDN. `None` if it was malformed.
     Peer(Option<Box<Cdn>>),
-    /// Our CDN: a deadline, a fault, or a message out of place.
+    /// This side closed the call because of a timeout, or an invalid or unexpected message.
     Local(ResultCode),
-    /// The peer gave the session's id to a new call.
+    /// The peer reused its session ID for a new call.
     Replaced,
 }
 
-/// Why a call's verb had no effect.
+/// Why an operation on a call failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CallError {
     /// No such call, or no such request.
     #[error("no such call")]
     Unknown,
-    /// The session id names another call.
+    /// Another call uses the session ID.
     #[error("the session ID is already in use")]
     InUse,
     /// The tunnel is not open.
     #[error("the tunnel is not open")]
     NotOpen,
-    /// There is no room for the message. The peer's own timers end the call.
+    /// The send queue is full. The peer's own timers will end the call.
     #[error(transparent)]
     QueueFull(#[from] QueueFull),
 }

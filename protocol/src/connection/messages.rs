@@ -1,6 +1,8 @@
-//! Messages that the channel delivered, each once and in order: what they mean for the tunnel (RFC 2661 §7.2).
+//! Dispatches received control messages, and handles those for tunnel setup and authentication
+//! (RFC 2661 §7.2).
 //!
-//! Whatever a message leads to, it has taken its Ns and will be acknowledged.
+//! The channel delivers each message once and in order. Every delivered message is acknowledged, whatever its
+//! outcome.
 
 use std::time::Duration;
 
@@ -16,10 +18,10 @@ use crate::ids::SessionId;
 use crate::message::{Message, Scccn, Sccrp};
 
 impl Connection {
-    /// A message to our `session`.
+    /// Decodes and handles a message. `session` is the local session ID from its header.
     pub(super) fn deliver(&mut self, now: Duration, session: Option<SessionId>, body: &[u8]) {
         match self.state {
-            // The transport alone is left.
+            // A closed tunnel only acknowledges messages.
             State::Idle | State::Closing | State::Closed => return,
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
         }
@@ -57,7 +59,7 @@ impl Connection {
             Message::StopCcn(stop) => {
                 self.step(now, Input::StopCcn, CloseReason::Peer(Some(stop.result)));
             }
-            // A HELLO asks for its acknowledgement alone; what is unknown was sent with M clear.
+            // A HELLO needs only its acknowledgement. An unknown type gets here only if its M bit is clear.
             Message::Hello | Message::Unknown(_) => {}
             Message::Icrq(icrq) => self.on_icrq(now, icrq),
             Message::Icrp(icrp) => self.on_reply(now, session, MessageType::Icrp, icrp.assigned_session_id),
@@ -71,7 +73,8 @@ impl Connection {
         }
     }
 
-    /// Calls are for open tunnels; before that, a call's message is out of place (S-70).
+    /// Returns whether the tunnel is established. If not, a call message is a protocol error and closes the
+    /// tunnel (S-70).
     pub(super) fn serves_calls(&mut self, now: Duration, message: Option<MessageType>) -> bool {
         if self.state == State::Established {
             return true;
@@ -89,7 +92,7 @@ impl Connection {
             );
             return;
         }
-        // Known from here on, so that a StopCCN can be addressed too.
+        // Store the peer's tunnel ID first, because a StopCCN needs it too.
         self.peer = Peer::from(sccrp);
         let refused = match self.judge_response(MessageType::Sccrp, sccrp.response.as_ref()) {
             Err(result) => Some(result),
@@ -124,8 +127,8 @@ impl Connection {
         }
     }
 
-    /// Whether the peer proved to know the secret, if it was asked to. A response that nobody asked for is ignored.
-    /// If the secret was taken away since the challenge was sent, nothing proves anything.
+    /// Verifies the peer's response to the local challenge. An unsolicited response is ignored. Fails if the
+    /// secret has been removed since the challenge was sent.
     fn judge_response(&self, carrier: MessageType, given: Option<&Response>) -> Result<(), ResultCode> {
         let Some(challenge) = &self.settings.challenge else {
             return Ok(());
@@ -150,7 +153,7 @@ impl Connection {
         match fault.reaction() {
             Reaction::Drop => {}
             Reaction::StopTunnel(result) => {
-                // A faulty SCCRP may still have said where the StopCCN is to go.
+                // An invalid SCCRP may still contain the tunnel ID that the StopCCN needs.
                 self.peer.tunnel = self.peer.tunnel.or(fault.assigned_tunnel);
                 let input = match fault.message {
                     Some(MessageType::Sccrq) => Input::SccrqRefused,
@@ -174,7 +177,7 @@ impl Connection {
         }
     }
 
-    /// A state machine error, should the machine find one.
+    /// Builds the close reason to use if the message is unexpected in the tunnel's state.
     fn out_of_place(&self, message: Option<MessageType>) -> CloseReason {
         let state = match self.state {
             State::Idle => "idle",

@@ -1,15 +1,17 @@
-//! A tunnel's control connection: reliable channel, state machine and calls in one (RFC 2661 §5, §7).
+//! A tunnel's control connection, which combines the reliable channel, the tunnel's state machine and its
+//! calls (RFC 2661 §5, §7).
 //!
 //! ```text
 //!  datagram --> handle_input --> channel (order, duplicates) --> messages --> state machines
 //!                                                                               |       |
-//!  owner <-- poll_event <-------------------------------------------------------+       | queue
-//!  owner --> accept_call, close_call, close ... --> state machines --> queue            v
-//!  owner: progress, messages_from --> (committed) --> accept --> poll_transmit --> datagrams
+//!  app <-- poll_event <---------------------------------------------------------+       | queue
+//!  app --> accept_call, close_call, close ... --> state machines --> queue              v
+//!  app: progress, messages_from --> (committed) --> accept --> poll_transmit --> datagrams
 //! ```
 //!
-//! Nothing that acknowledges or advances leaves before [`Connection::accept`] says that it may. The connection
-//! never sees a socket, nor the peer's address: the owner knows where its datagrams come from and go to.
+//! New messages and new acknowledgements are sent only after the application has committed them and called
+//! [`Connection::accept`]. The connection has no socket and does not store the peer's address: the
+//! application sends and receives the datagrams.
 
 mod calls;
 mod ecn;
@@ -49,10 +51,11 @@ use crate::ids::{SessionId, TunnelId};
 use crate::message::{Message, Scccn, Sccrq, StopCcn};
 use state::{Action, Input, transition};
 
-/// How long a closed tunnel goes on acknowledging: a full retransmission cycle, 1+2+4+8+16 s (RFC 2661 §5.7).
+/// How long a closed tunnel keeps acknowledging messages: a full retransmission cycle, 1+2+4+8+16 s
+/// (RFC 2661 §5.7).
 pub const RETENTION: Duration = Duration::from_secs(31);
 
-/// One tunnel.
+/// The control connection of one L2TP tunnel, with its calls.
 pub struct Connection {
     settings: Settings,
     local: TunnelId,
@@ -62,17 +65,17 @@ pub struct Connection {
     calls: Calls,
     /// The peer's challenge until it is answered.
     peer_challenge: Option<Vec<u8>>,
-    /// Of the setup, or of the retention.
+    /// When the setup times out or, for a closed tunnel, when the retention time ends.
     deadline: Option<Duration>,
-    /// When the peer was last heard.
+    /// When the last message from the peer arrived.
     silent_since: Duration,
-    /// Whether the owner decides about OCRQs.
+    /// Whether OCRQs are reported to the application instead of being refused.
     reports_outgoing_calls: bool,
     events: VecDeque<ExtendedEvent>,
     v3: Option<Box<v3::V3>>,
 }
 
-/// Without the queues: a message of the peer may hold a password.
+/// Omits the queues, because a message from the peer may contain a password.
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection")
@@ -86,7 +89,7 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// The answering side of a tunnel: the SCCRP is queued. The SCCRQ counts as the message with Ns 0.
+    /// Accepts a peer's SCCRQ and queues the SCCRP. The SCCRQ is treated as the message with Ns 0.
     pub fn respond(
         settings: Settings,
         now: Duration,
@@ -109,7 +112,7 @@ impl Connection {
         self.step(now, Input::SccrqAcceptable, CloseReason::NoAnswer);
     }
 
-    /// The opening side of a tunnel: the SCCRQ is queued.
+    /// Opens a tunnel by queuing an SCCRQ.
     pub fn initiate(settings: Settings, now: Duration, local: TunnelId) -> Self {
         let mut connection = Self::new(settings, now, local, Peer::default());
         connection.step(now, Input::LocalOpen, CloseReason::NoAnswer);
@@ -136,52 +139,53 @@ impl Connection {
         }
     }
 
-    /// Our tunnel id.
+    /// Returns the local tunnel ID.
     pub fn local(&self) -> TunnelId {
         self.local
     }
 
-    /// What the peer told of itself.
+    /// Returns the peer's parameters from its SCCRQ or SCCRP.
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// Where the control connection stands.
+    /// Returns the state of the control connection.
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// When setup is given up, or a closed tunnel forgotten.
+    /// Returns when the setup times out or, for a closed tunnel, when the retention time ends.
     pub fn deadline(&self) -> Option<Duration> {
         self.deadline
     }
 
-    /// The connection takes and sends nothing any more.
+    /// Returns whether the connection has ended, and no longer sends or receives anything.
     pub fn is_finished(&self) -> bool {
         self.state == State::Idle
     }
 
-    /// Calls that are being set up or are up.
+    /// Returns the number of calls that are established or being set up.
     pub fn call_count(&self) -> usize {
         self.calls.len()
     }
 
-    /// Where a call of ours stands, and the peer's id for it.
+    /// Returns a call's state and the peer's session ID.
     pub fn call(&self, local: SessionId) -> Option<(CallState, Option<SessionId>)> {
         self.calls.get(local).map(|call| (call.state, call.peer))
     }
 
-    /// A call of ours as its row keeps it.
+    /// Returns a call's persistent state.
     pub fn call_snapshot(&self, local: SessionId) -> Option<CallSnapshot> {
         self.calls.get(local).map(|call| call.snapshot(local))
     }
 
-    /// Our id of the call that the peer calls `peer`.
+    /// Returns the local session ID for the peer's session ID.
     pub fn call_of_peer(&self, peer: SessionId) -> Option<SessionId> {
         self.calls.by_peer(peer)
     }
 
-    /// A datagram that was addressed to this tunnel from the tunnel's peer. The caller has checked both.
+    /// Handles a control datagram. The caller must have checked that it is for this tunnel and comes from the
+    /// tunnel's peer.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) -> Result<(), DropReason> {
         let v3::Admitted {
             ns,
@@ -212,13 +216,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Data came from the peer, which so is alive.
+    /// Records that a data message arrived from the peer, which postpones the next HELLO.
     pub fn note_received(&mut self, now: Duration) {
         self.silent_since = now;
     }
 
-    /// The next event. To be drained after every input. An outgoing call that has connected appears as
-    /// [`Event::CallAnswered`].
+    /// Returns the next event. Drain the events after every input. An outgoing call that has connected
+    /// appears as [`Event::CallAnswered`].
     pub fn poll_event(&mut self) -> Option<Event> {
         std::iter::from_fn(|| self.events.pop_front()).find_map(|event| match event {
             ExtendedEvent::Basic(event) => Some(event),
@@ -243,7 +247,8 @@ impl Connection {
         self.step(now, Input::Close, CloseReason::Local(result));
     }
 
-    /// Compares tie breakers with an SCCRQ of the peer that crossed ours, and gives up our attempt if it lost.
+    /// Resolves a collision between the local SCCRQ and the peer's by their tie breakers. Closes this
+    /// connection if it loses.
     pub fn resolve_tie(&mut self, now: Duration, sccrq: &Sccrq) -> Tie {
         let tie = resolve_tie(self.settings.tie_breaker, sccrq.tie_breaker);
         match tie {
@@ -254,22 +259,24 @@ impl Connection {
         tie
     }
 
-    /// How far the channel has come. Compare with what was last proposed.
+    /// Returns the channel's sequence numbers. Compare them with the last proposed ones to detect new state
+    /// to commit.
     pub fn progress(&self) -> Progress {
         self.channel.progress()
     }
 
-    /// Messages with this Ns or a later one, encoded; Nr is filled in when they are sent.
+    /// Returns the encoded, queued messages from Ns `ns` on. Their Nr is filled in when they are sent.
     pub fn messages_from(&self, ns: u16) -> impl Iterator<Item = (u16, &[u8])> {
         self.channel.messages_from(ns)
     }
 
-    /// The gate: the table accepted `progress`. Messages below `queued` may leave, Nr up to `received` may be sent.
+    /// Reports that `progress` is committed. Messages below `queued`, and an Nr up to `received`, may now be
+    /// sent.
     pub fn accept(&mut self, _now: Duration, progress: Progress) {
         self.channel.accept(progress);
     }
 
-    /// The next datagram that may leave.
+    /// Returns the next datagram to send.
     pub fn poll_transmit(&mut self, now: Duration) -> Option<Vec<u8>> {
         if self.is_finished() {
             return None;
@@ -281,7 +288,8 @@ impl Connection {
         })
     }
 
-    /// Feeds the state machine and does what it decides. `reason` is why, should that end the tunnel.
+    /// Applies an input to the tunnel's state machine and performs the resulting action. `reason` is used if
+    /// that closes the tunnel.
     fn step(&mut self, now: Duration, input: Input, reason: CloseReason) {
         let before = self.state;
         let (action, next) = transition(before, input);
@@ -313,7 +321,7 @@ impl Connection {
         self.send_first(Message::Sccrp(sccrp));
     }
 
-    /// The answer to the peer's challenge, if it sent one.
+    /// Computes the response to the peer's challenge, if it sent one.
     fn take_response(&mut self, carrier: MessageType) -> Option<crate::challenge::Response> {
         let challenge = self.peer_challenge.take()?;
         self.settings
@@ -322,7 +330,7 @@ impl Connection {
             .map(|secret| response(carrier, secret, &challenge))
     }
 
-    /// The tunnel is up: calls that waited for it are offered to the peer.
+    /// Reports the tunnel as established, and sends the requests of calls that waited for it.
     fn open(&mut self, now: Duration) {
         self.deadline = None;
         self.tell(Event::Established);
@@ -346,7 +354,7 @@ impl Connection {
         self.channel.queue_last(|_| encoded);
     }
 
-    /// The tunnel left its live states, or its retention is over.
+    /// Cleans up after the tunnel has closed or its retention time has ended.
     fn end(&mut self, now: Duration, before: State, reason: CloseReason) {
         match before {
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {
@@ -362,7 +370,7 @@ impl Connection {
         }
     }
 
-    /// Queues a message of the tunnel's setup, when the queue is still empty.
+    /// Queues a tunnel setup message. The queue cannot be full at that stage.
     fn send_first(&mut self, message: Message) {
         self.send(None, &message).expect("a new channel's queue has room");
     }
@@ -382,7 +390,7 @@ impl Connection {
         self.channel.queue(|_| encoded)
     }
 
-    /// Encodes the message that is queued next.
+    /// Encodes a message with the next Ns.
     fn encode(&self, session: Option<SessionId>, message: &Message, hiding: Option<&Hiding>) -> Vec<u8> {
         let (tunnel, ns) = (self.peer.tunnel, self.channel.progress().queued);
         let in_v2 = || {
@@ -399,8 +407,8 @@ impl Connection {
         self.encode_v3(ns, session, message).unwrap_or_else(in_v2)
     }
 
-    /// Queues a message that nobody waits for the fate of. Without room for it the tunnel has to go: the peer's
-    /// idea of it could not be kept right.
+    /// Queues a message for which no caller can handle an error. If the queue is full, closes the tunnel,
+    /// because the two sides' states would otherwise diverge.
     fn send_or_close(&mut self, now: Duration, session: Option<SessionId>, message: &Message) {
         self.send_hidden_or_close(now, session, message, None);
     }
@@ -436,7 +444,8 @@ fn admit_v2(datagram: &[u8]) -> Result<v3::Admitted<'_>, DropReason> {
     })
 }
 
-/// The peer wants proof of a secret that is not configured. To go on without would only make it refuse.
+/// Returns the result code for a challenge when no secret is configured. Continuing without a response would
+/// only make the peer refuse the tunnel.
 fn no_secret() -> ResultCode {
     ResultCode::with_error(
         stop_result::NOT_AUTHORIZED,

@@ -1,4 +1,5 @@
-//! Outgoing calls (RFC 2661 §7.5): the LNS sends an OCRQ, and the LAC dials the number and answers with OCRP and OCCN.
+//! Outgoing calls (RFC 2661 §7.5): the LNS sends an OCRQ, and the LAC dials the number and answers with OCRP
+//! and OCCN.
 //!
 //! Either end of a tunnel may take either role. Refusing, closing and timing out work as for incoming calls.
 
@@ -15,8 +16,9 @@ impl Connection {
     /// LNS: asks the peer to dial a number, as soon as the tunnel is open. The outcome is
     /// [`ExtendedEvent::OutgoingCallConnected`] or [`crate::Event::CallClosed`].
     ///
-    /// The connection sets the session ID, and clears the bearer and framing types that the peer has not announced. The
-    /// call is cleared with result 10 if the OCCN does not arrive within [`crate::Settings::connect_timeout`].
+    /// The connection sets the session ID, and clears the bearer and framing types that the peer has not
+    /// announced. The call is cleared with result 10 if the OCCN does not arrive within
+    /// [`crate::Settings::connect_timeout`].
     pub fn place_outgoing_call(
         &mut self,
         now: Duration,
@@ -26,14 +28,16 @@ impl Connection {
         self.request_call(now, local, Request::Outgoing(ocrq))
     }
 
-    /// LAC: reports each OCRQ as [`ExtendedEvent::OutgoingCallRequested`] from now on, instead of refusing it. The owner
-    /// must read events with [`Self::poll_extended_event`], and must call this again after a restore.
+    /// LAC: reports each OCRQ as [`ExtendedEvent::OutgoingCallRequested`] from now on, instead of refusing
+    /// it. The application must read events with [`Self::poll_extended_event`], and must call this again
+    /// after a restore.
     pub fn report_outgoing_calls(&mut self) {
         self.reports_outgoing_calls = true;
     }
 
-    /// LAC: sends the OCRP for the call that the peer requested as `peer`, which becomes our session `local`. Continue with
-    /// [`Self::connect_outgoing_call`], or with [`Self::close_call`] if the number is busy or does not answer.
+    /// LAC: sends the OCRP for the call that the peer requested as `peer`, which becomes our session `local`.
+    /// Continue with [`Self::connect_outgoing_call`], or with [`Self::close_call`] if the number is busy or
+    /// does not answer.
     pub fn accept_outgoing_call(
         &mut self,
         now: Duration,
@@ -47,8 +51,8 @@ impl Connection {
         self.accept_request(now, (Direction::Outgoing, CallRole::Lac), (peer, local), &ocrp)
     }
 
-    /// LAC: the called party has answered. Sends the OCCN as soon as the OCRP is acknowledged, and data may flow. If the
-    /// OCCN finds no room, the call keeps waiting.
+    /// LAC: reports that the called party has answered, so data may flow. The OCCN is sent as soon as the
+    /// OCRP is acknowledged. If the send queue is full, the call keeps waiting.
     pub fn connect_outgoing_call(&mut self, local: SessionId, occn: Occn) -> Result<(), CallError> {
         let mut call = self.calls.get(local).ok_or(CallError::Unknown)?.clone();
         let (CallAction::SendConnected, state) = call.transition(CallInput::Answered) else {
@@ -80,8 +84,9 @@ impl Connection {
         }
     }
 
-    /// An LNS must not ask for a type that the LAC has not announced (RFC 2661 §4.4.3). Where none would be left, the
-    /// request stays as it is, because some peers answer outgoing calls without announcing anything.
+    /// Restricts the OCRQ's bearer and framing types to those that the LAC has announced (RFC 2661 §4.4.3).
+    /// If none would remain, they are left unchanged, because some peers answer outgoing calls without
+    /// announcing anything.
     pub(super) fn fit_to_peer(&self, local: SessionId, ocrq: Ocrq) -> Ocrq {
         let fit = |wanted: u32, announced: u32| match wanted & announced {
             0 => wanted,

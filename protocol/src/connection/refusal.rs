@@ -1,6 +1,6 @@
-//! A tunnel that is refused at once: one StopCCN and no state (RFC 2661 §7.2.1, idle).
+//! Stateless refusal of an SCCRQ with a single StopCCN (RFC 2661 §7.2.1, idle).
 //!
-//! It is sent once. A peer that misses it repeats its SCCRQ and is refused again.
+//! The StopCCN is not retransmitted. A peer that misses it repeats its SCCRQ and is refused again.
 
 use crate::avp::{Fault, Reaction, ResultCode};
 use crate::header::ControlHeader;
@@ -10,14 +10,15 @@ use crate::message::{Message, StopCcn};
 /// The answer to an SCCRQ that is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Why.
+    /// The reason for the refusal.
     pub result: ResultCode,
-    /// The StopCCN, to be sent as it is.
+    /// The encoded StopCCN, ready to send.
     pub octets: Vec<u8>,
 }
 
 impl Refusal {
-    /// Refuses the tunnel that the peer calls `peer`. `local` is any id of ours: the peer has to be told one.
+    /// Refuses the tunnel with the peer's tunnel ID `peer`. `local` can be any ID: a StopCCN just has to
+    /// carry one.
     pub fn new(local: TunnelId, peer: TunnelId, result: ResultCode) -> Self {
         let stop = StopCcn {
             assigned_tunnel_id: Some(local),
@@ -35,7 +36,7 @@ impl Refusal {
         }
     }
 
-    /// The refusal of a faulty SCCRQ; `None` if it is to be dropped without an answer.
+    /// Builds the refusal of an invalid SCCRQ. Returns `None` if the SCCRQ must be dropped without a reply.
     pub fn of_fault(local: TunnelId, fault: &Fault) -> Option<Self> {
         match fault.reaction() {
             Reaction::StopTunnel(result) => Some(Self::new(local, fault.assigned_tunnel?, result)),

@@ -1,4 +1,4 @@
-//! What the operator decides about a tunnel, and what is learnt of the peer.
+//! The local settings of a tunnel, and the parameters that the peer has announced.
 
 use std::time::Duration;
 
@@ -12,38 +12,39 @@ use crate::secret::Secret;
 /// Settings of one tunnel.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Our Host Name; not empty.
+    /// The local Host Name. Must not be empty.
     pub host_name: Vec<u8>,
-    /// Our Vendor Name; empty: not sent.
+    /// The local Vendor Name. Not sent if empty.
     pub vendor_name: Vec<u8>,
-    /// Our Firmware Revision; 0: not sent.
+    /// The local Firmware Revision. Not sent if 0.
     pub firmware: u16,
-    /// Messages that we accept unacknowledged; not 0.
+    /// The local Receive Window Size, in messages. Must not be 0.
     pub receive_window: u16,
     /// The secret shared with the peer.
     pub secret: Option<Secret>,
-    /// Our challenge: 16 fresh random octets for each tunnel. Needs a secret; without one it is not sent.
+    /// The challenge to send: 16 fresh random octets for each tunnel. Not sent without a secret.
     pub challenge: Option<[u8; 16]>,
-    /// Our tie breaker, if we open tunnels to peers that may open one to us.
+    /// The local tie breaker. Needed if both sides may open a tunnel to each other.
     pub tie_breaker: Option<u64>,
-    /// Silence after which a HELLO is sent; 0: never.
+    /// The idle time after which a HELLO is sent. 0 disables HELLOs.
     pub hello_interval: Duration,
-    /// Until a message is first sent again; doubled from time to time.
+    /// The delay before the first retransmission. It doubles for each further one.
     pub first_retransmit: Duration,
-    /// The doubling stops here; not below 8 s by the RFC.
+    /// The maximum retransmission delay. The RFC requires at least 8 s.
     pub retransmit_cap: Duration,
-    /// Retransmissions of one message before the peer counts as gone. With 1, 2, 4, 8, 8, 8 s that is after 31 s.
+    /// Retransmissions of one message before the peer is considered dead. With the default delays of 1, 2, 4,
+    /// 8, 8 and 8 s, that takes 31 s.
     pub max_retransmits: u32,
     /// How long a tunnel may take to come up.
     pub setup_timeout: Duration,
     /// How long a call may take from its request until it is established.
     pub connect_timeout: Duration,
-    /// Our Framing Capabilities.
+    /// The local Framing Capabilities.
     pub framing: u32,
-    /// Our Bearer Capabilities, which tell the peer that we answer outgoing calls; 0 is not sent.
+    /// The local Bearer Capabilities, which announce support for outgoing calls. Not sent if 0.
     pub bearer: u32,
-    /// Tolerate what the RFC calls for closing a tunnel or call over: unknown mandatory AVPs of vendors, and a
-    /// missing framing or speed.
+    /// Tolerate unknown mandatory vendor AVPs, and missing framing or speed AVPs. The RFC requires closing
+    /// the tunnel or call in these cases.
     pub permissive: bool,
 }
 
@@ -100,7 +101,7 @@ impl Settings {
         }
     }
 
-    /// The SCCRP, but for the response.
+    /// Builds the SCCRP, without the challenge response.
     pub(super) fn sccrp(&self, local: TunnelId) -> Sccrp {
         Sccrp {
             framing: self.framing,
@@ -124,22 +125,22 @@ impl Settings {
     }
 }
 
-/// What the peer told of itself in its SCCRQ or SCCRP.
+/// The parameters from the peer's SCCRQ or SCCRP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its tunnel id; `None` until its SCCRP has come.
+    /// The peer's tunnel ID. `None` until its SCCRP arrives.
     pub tunnel: Option<TunnelId>,
-    /// Its Host Name: any octets.
+    /// The peer's Host Name, which may contain any octets.
     pub host_name: Vec<u8>,
-    /// Its Vendor Name.
+    /// The peer's Vendor Name.
     pub vendor_name: Option<Vec<u8>>,
-    /// Its Firmware Revision.
+    /// The peer's Firmware Revision.
     pub firmware: Option<u16>,
-    /// Its Framing Capabilities.
+    /// The peer's Framing Capabilities.
     pub framing: u32,
-    /// Its Bearer Capabilities.
+    /// The peer's Bearer Capabilities.
     pub bearer: Option<u32>,
-    /// Messages that it accepts unacknowledged.
+    /// The peer's Receive Window Size, in messages.
     pub receive_window: u16,
 }
 

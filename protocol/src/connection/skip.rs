@@ -1,5 +1,6 @@
-//! Resynchronizes with a peer whose messages an [`Acknowledger`] has acknowledged and discarded, or that has
-//! received messages which the restored state lacks.
+//! Resynchronizes the sequence numbers with the peer. This is needed after an [`Acknowledger`] has
+//! acknowledged and discarded messages, or after a restore from a state that lacks messages which the peer
+//! has received.
 
 use super::{Connection, State};
 use crate::Acknowledger;
@@ -10,7 +11,7 @@ use crate::sequence::distance;
 const LOST_MESSAGES_MAX: u16 = 1_024;
 
 impl Connection {
-    /// `None` unless the tunnel is established.
+    /// Returns a stateless acknowledger for this tunnel, or `None` unless it is established.
     pub fn acknowledger(&self) -> Option<Acknowledger<'_>> {
         (self.state == State::Established).then(|| Acknowledger {
             local: self.local,
@@ -19,11 +20,12 @@ impl Connection {
         })
     }
 
-    /// For a connection that may have been restored from an outdated state; call it before each datagram is handled.
+    /// Advances Ns to the peer's Nr after a restore from a possibly outdated state. Call it before handling
+    /// each datagram.
     ///
-    /// If the peer acknowledges messages that were never sent from here, it would take the next ones for duplicates. This
-    /// uses up their sequence numbers with HELLOs, and returns how many. The peer's first acknowledgement after
-    /// [`Self::accept`] covers them all.
+    /// If the peer acknowledges messages that this connection never sent, it would treat the next ones as
+    /// duplicates. This uses up their sequence numbers with HELLOs, and returns how many. The peer's first
+    /// acknowledgement after [`Self::accept`] covers them all.
     pub fn catch_up(&mut self, datagram: &[u8]) -> u16 {
         let Some(header) = self.acknowledger().and_then(|tunnel| tunnel.authentic(datagram)) else {
             return 0;
@@ -37,8 +39,8 @@ impl Connection {
         }
     }
 
-    /// Gives up the peer's messages before `ns`, and expects `ns` next. Like any other progress, the new Nr is sent only
-    /// after [`Self::accept`]. An `ns` that is not ahead has no effect.
+    /// Skips the peer's messages before `ns`, and expects `ns` next. Like any other progress, the new Nr is
+    /// sent only after [`Self::accept`]. An `ns` that is not ahead has no effect.
     pub fn skip_to(&mut self, ns: u16) {
         self.channel.skip_to(ns);
     }

@@ -1,8 +1,8 @@
-//! A connection as its row keeps it, and its rebirth from there.
+//! Saves a connection's state, and restores it after a restart or failover.
 //!
-//! A snapshot counts as accepted as a whole. Deadlines are by the clock of `now`: whoever stores them translates.
-//! Not in it, since the peer sends it again: messages received out of order. Not in it, since it is only a hint:
-//! the congestion window, which starts anew.
+//! Everything in a snapshot is treated as committed. Deadlines use the clock of `now`, so the application
+//! must convert them for storage. A snapshot omits out-of-order messages, which the peer retransmits, and the
+//! congestion window, which is only an estimate and restarts with slow start.
 
 use std::time::Duration;
 
@@ -13,31 +13,31 @@ use crate::call::{CallSnapshot, Calls};
 use crate::channel::{Channel, Progress};
 use crate::ids::TunnelId;
 
-/// All that a connection needs to go on.
+/// The state needed to restore a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Our tunnel id.
+    /// The local tunnel ID.
     pub local: TunnelId,
-    /// What the peer told of itself, its tunnel id included.
+    /// The peer's parameters, including its tunnel ID.
     pub peer: Peer,
-    /// Where the control connection stands.
+    /// The state of the control connection.
     pub state: State,
-    /// When setup is given up, or a closed tunnel forgotten.
+    /// When the setup times out or, for a closed tunnel, when the retention time ends.
     pub deadline: Option<Duration>,
-    /// Our challenge, which the peer's next message must answer.
+    /// The local challenge, which the peer's next message must answer.
     pub challenge: Option<[u8; 16]>,
     /// The Ns that the next message to be queued will take.
     pub ns: u16,
     /// The Ns expected next from the peer.
     pub nr: u16,
-    /// Messages that the peer has not acknowledged, with their Ns, ending at `ns`.
+    /// The unacknowledged messages with their Ns. The last one has `ns - 1`.
     pub unacknowledged: Vec<(u16, Vec<u8>)>,
-    /// Calls, by rising session id.
+    /// The calls, sorted by local session ID.
     pub calls: Vec<CallSnapshot>,
 }
 
 impl Connection {
-    /// The connection as a row keeps it.
+    /// Returns the connection's persistent state.
     pub fn snapshot(&self) -> Snapshot {
         let progress = self.channel.progress();
         let unacknowledged = self.channel.messages_from(progress.acknowledged);
@@ -54,8 +54,8 @@ impl Connection {
         }
     }
 
-    /// The connection that a row describes. Unacknowledged messages are due at once, as far as the window of a
-    /// fresh slow start lets them, and the last acknowledgement is repeated.
+    /// Restores a connection from a snapshot. It immediately repeats the last acknowledgement, and
+    /// retransmits unacknowledged messages as slow start allows.
     pub fn restore(settings: Settings, now: Duration, snapshot: &Snapshot) -> Self {
         let settings = Settings {
             challenge: snapshot.challenge,
@@ -99,8 +99,8 @@ impl Connection {
     }
 }
 
-/// Tunnels that are reborn together would send their HELLOs together: each gets up to half an interval of silence
-/// on account, by its id.
+/// Returns how much earlier a restored tunnel sends its first HELLO: up to half an interval, derived from its
+/// ID. Otherwise, tunnels that are restored together would all send their HELLOs at once.
 fn head_start(local: TunnelId, interval: Duration) -> Duration {
     let spread = u32::from(local.get().wrapping_mul(0x9e37) >> 8);
     interval / 2 * spread / 256

@@ -1,6 +1,8 @@
-//! The Connect-Speed-Update-Notification (CSUN, RFC 5515 §4.1), with which a LAC reports that lines have changed their speed.
+//! The Connect-Speed-Update-Notification (CSUN, RFC 5515 §4.1), with which a LAC reports that lines have
+//! changed their speed.
 //!
-//! A peer may ignore the whole message, so a fault in it ends neither a call nor the tunnel. CSURQ is not implemented.
+//! A peer may ignore the whole message, so a fault in it ends neither a call nor the tunnel. CSURQ is not
+//! implemented.
 
 use std::borrow::Cow;
 
@@ -16,15 +18,16 @@ use crate::v3::Header;
 /// The speeds of a line in bit/s, as the LAC sees them. 0 means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Speeds {
-    /// To the subscriber.
+    /// The downstream speed, to the subscriber.
     pub tx: u64,
-    /// From the subscriber.
+    /// The upstream speed, from the subscriber.
     pub rx: u64,
 }
 
 impl Connection {
-    /// LAC: reports the new speeds of a connected call. Version 2 cannot say more than `u32::MAX`. The RFC expects the call's
-    /// ICRQ to have had the Connect Speed Update Enable AVP, which [`crate::message::Icrq::vendor_avps`] can carry.
+    /// LAC: reports the new speeds of a connected call. In L2TPv2, they are capped at `u32::MAX`. The
+    /// RFC expects the call's ICRQ to have had the Connect Speed Update Enable AVP, which
+    /// [`crate::message::Icrq::vendor_avps`] can carry.
     pub fn report_speeds(&mut self, local: SessionId, speeds: Speeds) -> Result<(), CallError> {
         let peer = self.connected(local)?.ok_or(CallError::Unknown)?;
         let narrow = |speed| u32::try_from(speed).unwrap_or(u32::MAX).to_be_bytes();
@@ -130,7 +133,8 @@ impl Connection {
         Ok((u32::from_be_bytes(*id), Speeds { tx, rx }))
     }
 
-    /// The connected call with this ID, if this side is its LNS. The upper half of the ID is reserved in version 2.
+    /// The connected call with this ID, if this side is its LNS. The upper half of the ID is reserved in
+    /// version 2.
     fn answered_call(&self, id: u32) -> Option<SessionId> {
         let is_of_tunnel = self.v3.is_none() || id >> u16::BITS == u32::from(self.local.get());
         let local = SessionId::new(id as u16).filter(|_| is_of_tunnel)?;

@@ -1,4 +1,5 @@
-//! The control connection's state machine (RFC 2661 §7.2), for both roles. It decides; others act.
+//! The control connection's state machine (RFC 2661 §7.2), for both roles. The connection carries out the
+//! actions.
 //!
 //! | state | event | action | next |
 //! |---|---|---|---|
@@ -18,18 +19,19 @@
 //! | established | local open | tunnel open | established |
 //! | established | SCCRQ, SCCRP or SCCCN | send StopCCN, clean up | closing |
 //! | any with a tunnel | close | send StopCCN, clean up | closing |
-//! | any with a tunnel | StopCCN | clean up, go on acknowledging | closed |
+//! | any with a tunnel | StopCCN | clean up, keep acknowledging | closed |
 //! | any before closing | no answer | clean up | idle |
 //! | closing, closed | retention over | clean up | idle |
 //!
-//! The RFC's "idle" is three states here: without a transport (idle), and with one kept for a full retransmission
-//! cycle after our StopCCN (closing) or the peer's (closed), in which only the transport answers. A peer that
-//! does not answer then is no reason to end it early: its late messages are still to be acknowledged.
+//! The RFC's "idle" is split into three states. In idle, there is no control channel. In closing (after a
+//! local StopCCN) and closed (after the peer's), the channel is retained for a full retransmission cycle, but
+//! messages are only acknowledged. An unresponsive peer does not shorten that time, because its late messages
+//! must still be acknowledged.
 
-/// Where a control connection stands.
+/// The state of a control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// No tunnel: not yet, or no longer.
+    /// The tunnel has not been opened, or has ended.
     Idle,
     /// SCCRQ sent.
     WaitCtlReply,
@@ -43,7 +45,7 @@ pub enum State {
     Closed,
 }
 
-/// What happens to a control connection.
+/// An event for the control connection's state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
     LocalOpen,
@@ -56,15 +58,16 @@ pub(crate) enum Input {
     ScccnAcceptable,
     ScccnRefused,
     StopCcn,
-    /// An operator, a timer, a message that is at fault or out of place.
+    /// A local close, caused by an operator, a timeout, or an invalid or unexpected message.
     Close,
-    /// The peer acknowledges nothing any more.
+    /// All retransmissions went unacknowledged.
     NoAnswer,
-    /// A full retransmission cycle has passed since the end.
+    /// A full retransmission cycle has passed since the tunnel closed.
     RetentionOver,
 }
 
-/// What is to be done. The message that was refused, or out of place, says with which result StopCCN is sent.
+/// The action that a transition requires. The caller derives a StopCCN's result code from the offending
+/// message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Nothing,
@@ -76,7 +79,7 @@ pub(crate) enum Action {
     CleanUp,
 }
 
-/// The table above.
+/// Returns the action and the next state for an input.
 pub(crate) fn transition(state: State, input: Input) -> (Action, State) {
     match state {
         State::Idle => idle(input),

@@ -1,25 +1,26 @@
-//! The tie breaker (RFC 2661 §4.4.3): who goes on when both sides send an SCCRQ at the same time.
+//! The tie breaker (RFC 2661 §4.4.3), which decides which tunnel survives when both sides send an SCCRQ at
+//! the same time.
 //!
-//! | ours | the peer's | outcome |
+//! | local | peer | outcome |
 //! |---|---|---|
-//! | present | present, other | the lower wins |
-//! | present | present, equal | both discard |
-//! | present | absent | we win |
+//! | present | present, different | the lower value wins |
+//! | present | present, equal | both discard their tunnels |
+//! | present | absent | the local side wins |
 //! | absent | present | the peer wins |
 //! | absent | absent | two tunnels come up |
 
 use std::cmp::Ordering;
 
-/// What becomes of two attempts.
+/// The outcome when both sides open a tunnel at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tie {
-    /// Ours goes on; the peer discards its own silently.
+    /// The local attempt continues, and the peer silently discards its own.
     Won,
-    /// Ours is discarded; the peer's SCCRQ is handled as any other.
+    /// The local attempt is discarded, and the peer's SCCRQ is handled normally.
     Lost,
-    /// Both are discarded.
+    /// Both attempts are discarded.
     BothLost,
-    /// Both go on.
+    /// Both attempts continue, as two tunnels.
     Independent,
 }
 

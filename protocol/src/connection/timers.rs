@@ -1,4 +1,5 @@
-//! What time does to a tunnel: retransmission, setup and retention deadlines, HELLO, unfinished calls.
+//! A tunnel's timers: retransmission, setup timeout, retention after close, HELLO keepalive and call setup
+//! timeout.
 
 use std::time::Duration;
 
@@ -10,11 +11,12 @@ use crate::call::CallInput;
 use crate::iana::{call_result, error_code, stop_result};
 use crate::message::Message;
 
-/// What we say of a tunnel that was not open within [`crate::Settings::setup_timeout`].
+/// The error text in the StopCCN of a tunnel that was not established within
+/// [`crate::Settings::setup_timeout`].
 pub const NOT_IN_TIME: &str = "not established in time";
 
 impl Connection {
-    /// When [`Self::handle_timeout`] has something to do; in the past if it is overdue.
+    /// Returns when to call [`Self::handle_timeout`] next. The time may be in the past.
     pub fn poll_timeout(&self) -> Option<Duration> {
         if self.is_finished() {
             return None;
@@ -28,7 +30,7 @@ impl Connection {
         timers.into_iter().flatten().min()
     }
 
-    /// Does what is due at `now`.
+    /// Handles all timers that have expired by `now`.
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.is_finished() {
             return;
@@ -48,15 +50,15 @@ impl Connection {
         }
     }
 
-    /// Sends a HELLO now, unless a message waits for its acknowledgement and so asks the same question.
+    /// Sends a HELLO now, unless an unacknowledged message already tests whether the peer is alive.
     pub fn probe(&mut self, now: Duration) {
         if self.state == State::Established && self.channel.is_idle() {
             self.send_or_close(now, None, &Message::Hello);
         }
     }
 
-    /// A HELLO is due after an interval without a sign of life. While anything waits for its acknowledgement the
-    /// retransmissions ask the same question.
+    /// Returns when the next HELLO is due: one interval after the peer's last message. No HELLO is needed
+    /// while a message is unacknowledged, because its retransmissions already test the peer.
     fn hello_due(&self) -> Option<Duration> {
         let asks = self.state == State::Established
             && !self.settings.hello_interval.is_zero()

@@ -1,5 +1,5 @@
-//! A connection that speaks version 3: checks the peer's messages, and turns them into those of version 2 for the state
-//! machines. See [`crate::v3`].
+//! L2TPv3 support in a connection: validates the peer's messages, and translates them to L2TPv2 for the
+//! shared state machines. See [`crate::v3`].
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use crate::v3::{
     self, Control, Encoder, Format, Header, Local, Offer, Pseudowire, Request, Secrets, Wires, id,
 };
 
-/// What a version 3 connection has in addition.
+/// The additional state of an L2TPv3 connection.
 #[derive(Debug)]
 pub(super) struct V3 {
     pub(super) control: Control,
@@ -35,11 +35,11 @@ pub(super) struct V3 {
     pub(super) wires: Wires,
 }
 
-/// A control message that may be used.
+/// A control message whose header and digest are valid.
 pub(super) struct Admitted<'a> {
     pub(super) ns: u16,
     pub(super) nr: u16,
-    /// Only in version 2.
+    /// The session ID in the header, which only L2TPv2 has.
     pub(super) session: Option<SessionId>,
     /// Empty in a ZLB or an ACK.
     pub(super) body: &'a [u8],
@@ -62,8 +62,9 @@ impl V3 {
 
 /// The public operations.
 impl Connection {
-    /// As [`Self::respond`], in version 3. If `settings` has a challenge, the peer must authenticate: by its digests, or
-    /// else by a challenge of its own and a response. `previous` is the secret that is being replaced, if any.
+    /// As [`Self::respond`], in version 3. If `settings` has a challenge, the peer must authenticate: by its
+    /// digests, or else by a challenge of its own and a response. `previous` is the secret that is being
+    /// replaced, if any.
     pub fn respond_v3(
         mut settings: Settings,
         previous: Option<Secret>,
@@ -119,8 +120,8 @@ impl Connection {
         connection
     }
 
-    /// As [`Self::restore`], with what [`Self::control`] and [`Self::pseudowire`] have returned. The peer's IDs in
-    /// `snapshot` are not used.
+    /// Like [`Self::restore`], for L2TPv3. Pass the values saved from [`Self::control`] and
+    /// [`Self::pseudowire`]. The peer's IDs in `snapshot` are ignored.
     pub fn restore_v3(
         settings: Settings,
         now: Duration,
@@ -156,7 +157,7 @@ impl Connection {
         }
     }
 
-    /// `None` in version 2, which includes a connection that has fallen back to it.
+    /// Returns the L2TPv3 state, or `None` in L2TPv2, including after a fallback.
     pub fn control(&self) -> Option<&Control> {
         self.v3.as_ref().map(|v3| &v3.control)
     }
@@ -170,7 +171,8 @@ impl Connection {
             .map_or(wires.placed(local), |handle| wires.get(handle))
     }
 
-    /// The pseudowire that the peer has requested with this handle. Check its type before you accept the call.
+    /// The pseudowire that the peer has requested with this handle. Check its type before you accept the
+    /// call.
     pub fn requested_pseudowire(&self, peer: SessionId) -> Option<&Pseudowire> {
         self.calls.request(peer).and(self.v3.as_ref()?.wires.get(peer))
     }
@@ -189,7 +191,7 @@ impl Connection {
         self.accept_call(now, peer, local)
     }
 
-    /// As [`Self::place_call`]. A connection that speaks version 2 does not use `wire`.
+    /// Like [`Self::place_call`], with pseudowire parameters. An L2TPv2 connection ignores `wire`.
     pub fn place_pseudowire(
         &mut self,
         now: Duration,
@@ -219,7 +221,7 @@ impl Connection {
 
 /// Sending.
 impl Connection {
-    /// Encodes a message for the session with this handle, if the connection speaks version 3.
+    /// Encodes a message for the session with this handle. Returns `None` in L2TPv2.
     pub(super) fn encode_v3(&self, ns: u16, handle: Option<SessionId>, message: &Message) -> Option<Vec<u8>> {
         let v3 = self.v3.as_ref()?;
         let local = match message {
@@ -232,7 +234,7 @@ impl Connection {
         Some(Encoder::new(&v3.control, self.local).encode(ns, message, local, wire))
     }
 
-    /// Why this call must not be requested: the peer has not listed its type (RFC 3931 §5.4.3).
+    /// Returns an error result if the peer has not listed the call's pseudowire type (RFC 3931 §5.4.3).
     pub(super) fn unsupported_by_peer(&self, local: SessionId) -> Option<ResultCode> {
         let v3 = self.v3.as_ref()?;
         let (listed, kind) = (&v3.control.peer_types, v3.wires.placed(local)?.kind);
@@ -257,7 +259,8 @@ impl Connection {
             return match (header.ns, header.body()) {
                 (_, []) => Ok(None),
                 (0, _) => Ok(self.v3.take().and(None)),
-                // It has no digest, and could be delivered after the peer has answered in version 3.
+                // This L2TPv2 message has no digest. If it were buffered, it could be delivered after the
+                // peer has answered in L2TPv3.
                 (ns, _) => Err(DropReason::OutOfWindow { ns, expected: 0 }),
             };
         }
@@ -296,7 +299,7 @@ impl Connection {
             return self.handle_decoded(now, None, Message::decode(body, &context));
         };
         if matches!(kind, MessageType::Sccrq | MessageType::Sccrp) {
-            // One that is out of place must not change what is known about the peer.
+            // An unexpected SCCRQ or SCCRP must not change the stored peer state, so work on a copy.
             let mut control = v3.control.clone();
             let message = v3::read_opening(kind, body, &context, &mut control);
             if self.state == State::WaitCtlReply && kind == MessageType::Sccrp {
@@ -307,7 +310,8 @@ impl Connection {
         }
         let mut attributes = Attributes::collect_v3(kind, body, &context);
         if kind == MessageType::StopCcn && v3.control.peer_id == 0 {
-            // A refusal is the only source of the ID that its acknowledgement needs.
+            // If the peer refuses the tunnel, only its StopCCN contains the ID that the acknowledgement
+            // needs.
             v3.control.peer_id = id(&attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         }
         if !kind.is_session_message() {
@@ -370,7 +374,8 @@ impl Connection {
         self.handle_decoded(now, None, Message::from_attributes(kind, attributes));
     }
 
-    /// Decides between the peer's request and one of this side for the same circuit (RFC 3931 §5.4.4).
+    /// Resolves a collision between the peer's request and a local one for the same circuit
+    /// (RFC 3931 §5.4.4).
     fn settle_tie(&mut self, now: Duration, theirs: &Pseudowire) -> Result<(), ResultCode> {
         let is_waiting = |local| {
             self.calls
@@ -399,7 +404,8 @@ impl Connection {
         if tie == Tie::Lost { Ok(()) } else { Err(lost) }
     }
 
-    /// An ICRP gives a call of this side its `handle`. One that is out of place is left to the state machine.
+    /// Stores the parameters from an ICRP, and sets the `handle` of the locally requested call. An unexpected
+    /// ICRP is left to the state machine.
     fn learn_reply(
         &mut self,
         local: SessionId,
@@ -429,7 +435,7 @@ impl Connection {
         let learnt = wire
             .learn_cookie(attributes)
             .and_then(|()| wire.learn_format(attributes));
-        // Some peers can only use the same format in both directions, and the ICCN may still ask for it.
+        // Some peers need the same format in both directions, and the ICCN can still request it.
         wire.receive.sublayer |= wire.send.sublayer;
         wire.receive.sequencing |= wire.send.sequencing;
         *handle = v3.wires.put(wire);
@@ -509,7 +515,7 @@ fn judge_request(
     wire.learn_format(attributes)
 }
 
-/// Puts the handle where version 2 has the peer's session ID.
+/// Stores the handle as the Assigned Session ID, where the L2TPv2 decoder expects the peer's session ID.
 fn put_handle(attributes: &mut Attributes<'_>, handle: Option<SessionId>) {
     attributes.remove(ASSIGNED_SESSION_ID);
     if let Some(handle) = handle {

@@ -1,28 +1,29 @@
 //! Call-Disconnect-Notify (RFC 2661 §6.12): ends a session.
 //!
 //! ```text
-//! Message Type 14 | Result Code | Assigned Session ID | [Q.931 Cause Code] | [PPP Disconnect Cause, RFC 3145]...
+//! Message Type 14 | Result Code | Assigned Session ID | [Q.931 Cause Code]
+//! | [PPP Disconnect Cause, RFC 3145]...
 //! ```
 
 use crate::avp::{Attributes, DisconnectCause, Fault, Q931Cause, ResultCode, Writer};
 use crate::iana::attribute::*;
 use crate::ids::SessionId;
 
-/// The end of a session.
+/// The message that ends a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cdn {
-    /// Why.
+    /// The reason for the disconnect.
     pub result: ResultCode,
-    /// The *sender's* session id, by which a session is found whose header id is 0.
+    /// The *sender's* session ID. It identifies the session if the ID in the header is 0.
     pub assigned_session_id: Option<SessionId>,
-    /// In terms of ISDN.
+    /// The ISDN cause of the disconnect.
     pub q931: Option<Q931Cause>,
-    /// In terms of PPP; several where several NCPs are concerned.
+    /// The PPP causes of the disconnect, one per affected protocol.
     pub disconnect: Vec<DisconnectCause>,
 }
 
 impl Cdn {
-    /// A CDN with a result alone. The connection fills in the session id.
+    /// Creates a CDN with only a result code. The connection fills in the session ID.
     pub fn new(result: ResultCode) -> Self {
         Self {
             result,
@@ -55,5 +56,5 @@ impl Cdn {
     }
 }
 
-/// PPP Disconnect Causes of one CDN that are kept or sent: more than there are NCPs.
+/// Maximum number of PPP Disconnect Causes stored or sent per CDN. This exceeds the number of NCPs.
 const MAX_CAUSES: usize = 16;

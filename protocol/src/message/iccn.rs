@@ -1,4 +1,5 @@
-//! Incoming-Call-Connected (RFC 2661 §6.10): the call is up, and this is what the LAC knows of it.
+//! Incoming-Call-Connected (RFC 2661 §6.10): establishes the call, and carries the line speeds and proxy
+//! data.
 //!
 //! ```text
 //! Message Type 12 | (Tx) Connect Speed | Framing Type | [Initial Received, Last Sent, Last Received CONFREQ]
@@ -13,24 +14,25 @@ use zeroize::Zeroize;
 use crate::avp::{Attributes, Fault, Writer};
 use crate::iana::attribute::*;
 
-/// A call that is connected.
+/// The LAC's confirmation that an incoming call is connected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Iccn {
     /// Bits/s from the LAC to the subscriber; 0 for "unknown".
     pub tx_speed: u32,
     /// Bits of `iana::framing`.
     pub framing_type: u32,
-    /// What the LAC negotiated and learnt before it opened the tunnel.
+    /// The LCP options and credentials that the LAC has already obtained from the subscriber.
     pub proxy: Proxy,
     /// Selects a routing context.
     pub private_group: Option<Vec<u8>>,
-    /// Bits/s from the subscriber to the LAC; absent: as `tx_speed`.
+    /// Bits/s from the subscriber to the LAC. If absent, it equals `tx_speed`.
     pub rx_speed: Option<u32>,
-    /// All data messages of the session must be numbered, both ways.
+    /// All data messages of the session must carry sequence numbers, in both directions.
     pub sequencing_required: bool,
 }
 
-/// Proxy LCP and proxy authentication (RFC 2661 §4.4.5). Holds passwords: wiped when dropped, not shown.
+/// Proxy LCP and proxy authentication (RFC 2661 §4.4.5). The password or response is zeroed on drop, and
+/// omitted from `Debug`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Proxy {
     /// Options of the first LCP Configure-Request that the subscriber sent.
@@ -39,20 +41,20 @@ pub struct Proxy {
     pub last_sent_confreq: Option<Vec<u8>>,
     /// Options of the last LCP Configure-Request that the subscriber sent.
     pub last_received_confreq: Option<Vec<u8>>,
-    /// `iana::proxy_authen`.
+    /// A type from `iana::proxy_authen`.
     pub authen_type: Option<u16>,
     /// The subscriber's name.
     pub authen_name: Option<Vec<u8>>,
     /// The challenge that the LAC sent.
     pub authen_challenge: Option<Vec<u8>>,
-    /// The PPP identifier of that exchange; the high octet is 0.
+    /// The PPP identifier of the authentication exchange. The high octet is 0.
     pub authen_id: Option<u16>,
     /// The subscriber's response or password.
     pub authen_response: Option<Vec<u8>>,
 }
 
 impl Proxy {
-    /// Whether the LAC sent nothing of this.
+    /// Returns whether the LAC sent no proxy AVPs.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

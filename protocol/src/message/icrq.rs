@@ -9,24 +9,24 @@ use crate::avp::{Attributes, Fault, VendorAvp, Writer};
 use crate::iana::attribute::*;
 use crate::ids::SessionId;
 
-/// A request to take a call.
+/// The LAC's request to set up an incoming call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Icrq {
     /// The LAC's session id.
     pub assigned_session_id: SessionId,
-    /// For logs and accounting; increasing, mostly unique.
+    /// Identifies the call in logs and accounting. It increases, and is usually unique.
     pub call_serial: u32,
     /// Bits of `iana::bearer`; both may be clear.
     pub bearer_type: Option<u32>,
-    /// The LAC's own numbering of its ports.
+    /// The LAC's vendor-specific port number.
     pub physical_channel: Option<u32>,
-    /// Who calls. ASCII by the RFC.
+    /// The calling number. The RFC specifies ASCII.
     pub calling_number: Option<Vec<u8>>,
-    /// Who is called. ASCII by the RFC.
+    /// The called number. The RFC specifies ASCII.
     pub called_number: Option<Vec<u8>>,
-    /// Further dialling information. ASCII by the RFC.
+    /// Additional dialling information. The RFC specifies ASCII.
     pub sub_address: Option<Vec<u8>>,
-    /// Access line information, opaque; at most 32.
+    /// Up to 32 undecoded AVPs with access line information.
     pub vendor_avps: Vec<VendorAvp>,
 }
 

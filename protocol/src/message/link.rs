@@ -8,7 +8,7 @@
 use crate::avp::{Accm, Attributes, CallErrors, Fault, Writer};
 use crate::iana::attribute::{ACCM, CALL_ERRORS};
 
-/// Errors of the line, from the LAC, at most once a minute.
+/// The line's error counters, which the LAC sends at most once a minute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wen {
     /// The counters.

@@ -1,4 +1,4 @@
-//! Control messages (RFC 2661 §6): one file a message or family, each with its fields, encoder and decoder.
+//! Control messages (RFC 2661 §6). Each file has the fields, encoder and decoder of one message or family.
 //!
 //! ```text
 //! +--------+----------------------------+--------------------------------------------+
@@ -15,7 +15,7 @@
 //! +--------+----------------------------+--------------------------------------------+
 //! ```
 //!
-//! A decoder says what is wrong, not what to do about the tunnel: [`Fault::reaction`] does.
+//! A decoder only reports an error. [`Fault::reaction`] decides what happens to the tunnel or session.
 
 mod cdn;
 mod iccn;
@@ -79,7 +79,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// Reads the body of a control message that is no ZLB.
+    /// Decodes the body of a control message other than a ZLB.
     pub fn decode(body: &[u8], context: &Context<'_>) -> Result<Self, Fault> {
         let (wire, mandatory) = message_type(body)?;
         let Some(message) = MessageType::from_wire(wire) else {
@@ -111,7 +111,7 @@ impl Message {
         })
     }
 
-    /// The whole message, header included. `hiding` says which values to hide, and with what.
+    /// Encodes the message with its header. `hiding` selects the AVPs to hide and their key material.
     pub fn encode(&self, header: ControlHeader, hiding: Option<&Hiding>) -> Vec<u8> {
         let Some(message) = self.message_type() else {
             return header.encode(0).to_vec();

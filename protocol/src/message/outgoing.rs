@@ -16,7 +16,7 @@ use crate::ids::SessionId;
 pub struct Ocrq {
     /// The LNS's session id.
     pub assigned_session_id: SessionId,
-    /// For logs and accounting.
+    /// Identifies the call in logs and accounting.
     pub call_serial: u32,
     /// Lowest acceptable speed, bits/s.
     pub minimum_bps: u32,
@@ -26,9 +26,9 @@ pub struct Ocrq {
     pub bearer_type: u32,
     /// Bits of `iana::framing`.
     pub framing_type: u32,
-    /// Whom to call. ASCII by the RFC.
+    /// The number to dial. The RFC specifies ASCII.
     pub called_number: Vec<u8>,
-    /// Further dialling information. ASCII by the RFC.
+    /// Additional dialling information. The RFC specifies ASCII.
     pub sub_address: Option<Vec<u8>>,
 }
 
@@ -58,12 +58,12 @@ impl Ocrq {
     }
 }
 
-/// The LAC will dial.
+/// The LAC's reply to an OCRQ, which confirms that it will dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ocrp {
     /// The LAC's session id.
     pub assigned_session_id: SessionId,
-    /// The LAC's own numbering of its ports.
+    /// The LAC's vendor-specific port number.
     pub physical_channel: Option<u32>,
 }
 
@@ -81,16 +81,16 @@ impl Ocrp {
     }
 }
 
-/// The call is up.
+/// The LAC's confirmation that an outgoing call is connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Occn {
     /// Bits/s from the LAC to the subscriber.
     pub tx_speed: u32,
     /// Bits of `iana::framing`.
     pub framing_type: u32,
-    /// Bits/s from the subscriber to the LAC; absent: as `tx_speed`.
+    /// Bits/s from the subscriber to the LAC. If absent, it equals `tx_speed`.
     pub rx_speed: Option<u32>,
-    /// All data messages of the session must be numbered, both ways.
+    /// All data messages of the session must carry sequence numbers, in both directions.
     pub sequencing_required: bool,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! Message Type 2 | Protocol Version | Framing Capabilities | [Bearer Capabilities] | [Firmware Revision]
-//! | Host Name | [Vendor Name] | Assigned Tunnel ID | [Receive Window Size] | [Challenge Response] | [Challenge]
+//! | Host Name | [Vendor Name] | Assigned Tunnel ID | [Receive Window Size]
+//! | [Challenge Response] | [Challenge]
 //! ```
 
 use super::sccrq::{DEFAULT_RECEIVE_WINDOW, PROTOCOL_VERSION_1_0, check_version, framing_capabilities};
@@ -18,19 +19,19 @@ pub struct Sccrp {
     pub framing: u32,
     /// Bits of `iana::bearer`.
     pub bearer: Option<u32>,
-    /// The vendor's own numbering.
+    /// The vendor-specific firmware revision.
     pub firmware: Option<u16>,
-    /// Names the sender. Any octets, at least one.
+    /// The sender's host name: one or more arbitrary octets.
     pub host_name: Vec<u8>,
-    /// For people.
+    /// A human-readable vendor name.
     pub vendor_name: Option<Vec<u8>>,
     /// The sender's tunnel id.
     pub assigned_tunnel_id: TunnelId,
-    /// Messages that the sender accepts unacknowledged; not 0.
+    /// The sender's Receive Window Size, in messages. Never 0.
     pub receive_window: u16,
     /// The answer to the SCCRQ's challenge.
     pub response: Option<Response>,
-    /// To be answered in the SCCCN.
+    /// A challenge that the SCCCN must answer.
     pub challenge: Option<Vec<u8>>,
 }
 

@@ -5,8 +5,8 @@
 //! | [Firmware Revision] | Host Name | [Vendor Name] | Assigned Tunnel ID | [Receive Window Size] | [Challenge]
 //! ```
 //!
-//! The secret that unhides its AVPs is chosen by its Host Name, which is never hidden: [`Sccrq::peek_host_name`]
-//! first, then the decoder with the secret.
+//! The Host Name, which is never hidden, selects the secret for the hidden AVPs. Call
+//! [`Sccrq::peek_host_name`] first, and then decode the message with that secret.
 
 use crate::avp::{Attributes, Avps, Fault, FaultKind, Writer};
 use crate::iana::VENDOR_IETF;
@@ -14,10 +14,10 @@ use crate::iana::attribute::*;
 use crate::iana::framing;
 use crate::ids::TunnelId;
 
-/// Messages that a peer accepts unacknowledged when it names no window (RFC 2661 §4.4.3).
+/// The receive window of a peer that announces none, in messages (RFC 2661 §4.4.3).
 pub const DEFAULT_RECEIVE_WINDOW: u16 = 4;
 
-/// The one protocol version there is, revision 0.
+/// Version 1, revision 0: the only defined value of the Protocol Version AVP.
 pub(super) const PROTOCOL_VERSION_1_0: [u8; 2] = [1, 0];
 
 /// A request to open a tunnel.
@@ -27,25 +27,25 @@ pub struct Sccrq {
     pub framing: u32,
     /// Bits of `iana::bearer`.
     pub bearer: Option<u32>,
-    /// Decides when both sides open a tunnel to each other: the lower wins.
+    /// Resolves a collision when both sides open a tunnel to each other. The lower value wins.
     pub tie_breaker: Option<u64>,
-    /// The vendor's own numbering.
+    /// The vendor-specific firmware revision.
     pub firmware: Option<u16>,
-    /// Names the sender. Any octets, at least one.
+    /// The sender's host name: one or more arbitrary octets.
     pub host_name: Vec<u8>,
-    /// For people.
+    /// A human-readable vendor name.
     pub vendor_name: Option<Vec<u8>>,
     /// The sender's tunnel id.
     pub assigned_tunnel_id: TunnelId,
-    /// Messages that the sender accepts unacknowledged; not 0.
+    /// The sender's Receive Window Size, in messages. Never 0.
     pub receive_window: u16,
-    /// To be answered in the SCCRP.
+    /// A challenge that the SCCRP must answer.
     pub challenge: Option<Vec<u8>>,
 }
 
 impl Sccrq {
-    /// The Host Name in the body of an SCCRQ, before any other judgement. `None` if the body is no SCCRQ or has
-    /// none.
+    /// Returns the Host Name of an SCCRQ without validating the other AVPs. Returns `None` if the body is not
+    /// an SCCRQ or has no Host Name.
     pub fn peek_host_name(body: &[u8]) -> Option<&[u8]> {
         let mut avps = Avps::new(body).map_while(Result::ok);
         let first = avps.next()?;
@@ -89,7 +89,7 @@ impl Sccrq {
     }
 }
 
-/// Version 1 of any revision is accepted.
+/// Checks that the protocol version is 1, with any revision.
 pub(super) fn check_version(attributes: &Attributes<'_>) -> Result<(), Fault> {
     let [version, _revision] =
         attributes.required(PROTOCOL_VERSION, attributes.array::<2>(PROTOCOL_VERSION))?;
@@ -99,7 +99,7 @@ pub(super) fn check_version(attributes: &Attributes<'_>) -> Result<(), Fault> {
     Err(attributes.fault(FaultKind::Version(version)))
 }
 
-/// Some peers leave the capabilities out; a permissive reader takes them for able to do both.
+/// Returns the Framing Capabilities. Some peers omit them; permissive mode then assumes both framing types.
 pub(super) fn framing_capabilities(attributes: &Attributes<'_>) -> Result<u32, Fault> {
     match attributes.u32(FRAMING_CAPABILITIES) {
         Some(framing) => Ok(framing),

@@ -8,12 +8,12 @@ use crate::avp::{Attributes, Fault, ResultCode, Writer};
 use crate::iana::attribute::*;
 use crate::ids::TunnelId;
 
-/// The end of a tunnel.
+/// The message that closes a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StopCcn {
-    /// The sender's tunnel id. Required by the RFC, but a peer that leaves it out is not held to its tunnel.
+    /// The sender's tunnel ID. The RFC requires it, but a StopCCN without it still closes the tunnel.
     pub assigned_tunnel_id: Option<TunnelId>,
-    /// Why.
+    /// The reason for closing the tunnel.
     pub result: ResultCode,
 }
 

@@ -1,4 +1,4 @@
-//! What a version 3 control connection knows in addition to version 2, and how it signs and checks its messages.
+//! The L2TPv3-specific state of a control connection, and the signing and verification of its messages.
 
 use std::net::Ipv4Addr;
 
@@ -14,28 +14,28 @@ use crate::ids::{SessionId, TunnelId};
 use crate::message::Message;
 use crate::secret::Secret;
 
-/// What stands for the peer's Control Connection ID where the version 2 API has a tunnel ID.
+/// The placeholder for the peer's 32-bit Control Connection ID where the L2TPv2 API needs a tunnel ID.
 pub(crate) const PEER_HANDLE: TunnelId = TunnelId::new(1).expect("not zero");
 
-/// Pseudowire types of a peer that are kept. IANA has assigned fewer.
+/// Maximum number of pseudowire types stored per peer. IANA has assigned fewer.
 const TYPES_MAX: usize = 64;
 
 /// This side's values for a new control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Local {
-    /// Names this system.
+    /// The Router ID, which identifies this system.
     pub router_id: u32,
-    /// Random: the lower half of the Control Connection ID.
+    /// The lower half of the Control Connection ID. Must be random.
     pub id_suffix: u16,
-    /// Random.
+    /// The nonce for message digests. Must be random.
     pub nonce: [u8; 16],
 }
 
-/// How this side opens a control connection.
+/// The options with which this side opens a control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
-    /// With a secret, the digests authenticate both sides; without one, they are checksums. If there is a secret and no
-    /// digest, the challenge of version 2 is used.
+    /// With a secret, the digests authenticate both sides; without one, they are checksums. If there is a
+    /// secret and no digest, the challenge of version 2 is used.
     pub digest: Option<Algorithm>,
     /// Whether the peer may answer in version 2 (RFC 3931 §4.7.3). This works only over UDP.
     pub fallback: bool,
@@ -55,13 +55,14 @@ pub struct Control {
     pub digest: Option<Algorithm>,
     /// This side's nonce. If it is empty, digests are only checksums.
     pub nonce: Vec<u8>,
-    /// The digests began with a secret, so the empty one must never be accepted.
+    /// The connection was opened with a secret, so digests with the empty secret must never be accepted.
     pub has_secret: bool,
     /// The peer's nonce, once it is known.
     pub peer_nonce: Vec<u8>,
-    /// The peer has used Cisco's AVPs, so it gets them in addition to those of the RFC.
+    /// The peer uses Cisco's pre-standard AVPs, so they are sent in addition to the standard ones.
     pub is_cisco: bool,
-    /// The peer has used Cisco's AVPs for the digest and the nonce, so it gets only those.
+    /// The peer uses Cisco's AVPs for the digest and the nonce, so they are sent instead of the standard
+    /// ones.
     pub has_cisco_digest: bool,
     /// The peer has not answered yet, and may do so in version 2.
     pub may_fall_back: bool,
@@ -77,12 +78,13 @@ pub(crate) struct Header<'a> {
     pub(crate) id: u32,
     pub(crate) ns: u16,
     pub(crate) nr: u16,
-    /// The header and the AVPs, without the bytes behind Length.
+    /// The header and the AVPs, without any bytes beyond the Length field's value.
     pub(crate) message: &'a [u8],
 }
 
 impl<'a> Header<'a> {
-    /// Apart from the version, the two headers have the same layout.
+    /// Decodes a control header of either version; both have the same layout. Returns `None` for a data
+    /// message.
     pub(crate) fn decode(datagram: &'a [u8]) -> Result<Option<Self>, HeaderError> {
         let version = datagram.get(1).map_or(0, |byte| u16::from(byte & 0x0f));
         let as_version = if version == VERSION {
@@ -128,7 +130,7 @@ impl<'a> Header<'a> {
             .or_else(|| find((VENDOR_CISCO, super::iana::cisco::of_standard(attribute)?)))
     }
 
-    /// Makes an encoded control message one of version 3, for this Control Connection ID.
+    /// Rewrites the header of an encoded control message as L2TPv3, with this Control Connection ID.
     pub(crate) fn patch_id(message: &mut [u8], id: u32) {
         message[1] = VERSION as u8;
         message[4..8].copy_from_slice(&id.to_be_bytes());
@@ -163,12 +165,12 @@ impl Control {
         (tunnel.get() as u32) << u16::BITS | self.id_suffix as u32
     }
 
-    /// Whether the digests prove that their sender knows the secret.
+    /// Returns whether the digests authenticate the sender, instead of being only checksums.
     pub fn is_authenticated(&self) -> bool {
         !self.nonce.is_empty()
     }
 
-    /// Takes what the peer's SCCRQ or SCCRP says.
+    /// Stores the parameters from the peer's SCCRQ or SCCRP.
     pub(crate) fn learn(&mut self, attributes: &Attributes<'_>) {
         self.peer_id = id(attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         self.peer_nonce = attributes.octets(NONCE).unwrap_or_default();
@@ -186,13 +188,13 @@ impl Control {
             .collect();
     }
 
-    /// Finishes a message or a ZLB of the control channel for sending.
+    /// Prepares a message for sending: converts a ZLB to L2TPv3, and adds the digests if they are enabled.
     pub(crate) fn seal(&self, mut message: Vec<u8>, secrets: &Secrets) -> Vec<u8> {
         let is_zlb = message.len() == CONTROL_HEADER_LEN;
         if is_zlb {
             Header::patch_id(&mut message, self.peer_id);
         }
-        // Without digests a ZLB is safer than an ACK, which some peers count as a numbered message.
+        // Without digests a ZLB is safer than an ACK, which some peers wrongly treat as consuming an Ns.
         let Some(algorithm) = self.digest else {
             return message;
         };
@@ -207,7 +209,7 @@ impl Control {
             };
             ack.encode(&mut message);
         }
-        // Nonces count only once both are known, and never in an SCCRQ.
+        // The nonces enter the digest only when both are known, and never in an SCCRQ.
         let is_sccrq = message_type(&message[CONTROL_HEADER_LEN..])
             .is_ok_and(|(wire, _)| wire == MessageType::Sccrq.wire());
         let nonces: Nonces<'_> = match is_sccrq || self.peer_nonce.is_empty() || self.nonce.is_empty() {
@@ -242,7 +244,7 @@ impl Control {
             Some(MessageType::Sccrp) if self.peer_id == 0 => {
                 &[[header.peek(NONCE).ok_or(DigestError::Wrong)?, &self.nonce]]
             }
-            // A peer that gives up during the setup may know only its own nonce, or only ours.
+            // A peer that aborts the setup may have only one of the two nonces.
             Some(MessageType::StopCcn) if !is_established => &[both, none, [&self.peer_nonce, &[]]],
             _ => &[both],
         };
@@ -250,7 +252,7 @@ impl Control {
         Ok(self.is_authenticated().then_some(key))
     }
 
-    /// A checksum uses the empty secret.
+    /// Returns the secrets for digests. Digests that are only checksums use the empty secret.
     fn secrets<'a>(&self, configured: &'a Secrets) -> &'a Secrets {
         const EMPTY: &Secrets = &Secrets {
             current: None,
@@ -264,8 +266,8 @@ impl Control {
     }
 }
 
-/// Reads an SCCRQ or SCCRP as the message of version 2 that it corresponds to. `control` learns about the peer even if
-/// the message is faulty, so that a StopCCN can be addressed.
+/// Decodes an SCCRQ or SCCRP into its L2TPv2 equivalent. The peer's parameters are stored in `control` even
+/// if the message is invalid, so that a StopCCN can be addressed.
 pub(crate) fn read_opening(
     kind: MessageType,
     body: &[u8],

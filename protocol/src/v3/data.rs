@@ -1,4 +1,5 @@
-//! The header of a data message (RFC 3931 §4.1, §4.6). Nothing here allocates, so that a packet path can use it.
+//! The header of a data message (RFC 3931 §4.1, §4.6). Nothing here allocates, so that a packet path can use
+//! it.
 //!
 //! ```text
 //!   over UDP:  | 0x0003 | 0x0000 | Session ID | cookie: 0, 4 or 8 bytes | sublayer: 0 or 4 bytes | frame
@@ -11,7 +12,7 @@ use thiserror::Error;
 
 use super::iana::VERSION;
 
-/// What precedes a control message over IP: the reserved Session ID 0.
+/// The prefix of a control message over IP: the reserved Session ID 0.
 pub const CONTROL_OVER_IP: [u8; 4] = [0; 4];
 
 /// Bytes of the longest header of a data message.
@@ -25,11 +26,12 @@ const SESSION_ID: usize = 4;
 const COOKIE_MAX: usize = 8;
 const SUBLAYER: usize = 4;
 
-/// Flags of the default sublayer. The others mark VCCV (RFC 5085) and fragments (RFC 4623).
+/// The S flag of the default sublayer. `NOT_A_FRAME` has the flags for VCCV (RFC 5085) and fragments
+/// (RFC 4623).
 const HAS_SEQUENCE: u8 = 0x40;
 const NOT_A_FRAME: u8 = 0x80 | 0x30;
 
-/// What carries the messages of a control connection and of its sessions.
+/// The transport of a control connection and its sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
     /// UDP.
@@ -46,10 +48,10 @@ pub struct Cookie {
     bytes: [u8; COOKIE_MAX],
 }
 
-/// What the receiver of one direction of a session has asked for.
+/// The data message format for one direction of a session, as requested by its receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Format {
-    /// Every data message must have it.
+    /// The cookie that every data message must carry.
     pub cookie: Cookie,
     /// Whether the default L2-specific sublayer follows the cookie.
     pub sublayer: bool,
@@ -61,19 +63,19 @@ pub struct Format {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DataError {
-    /// It ends within the cookie or the sublayer.
+    /// The message ends within the cookie or the sublayer.
     #[error("the data message is too short")]
     TooShort,
-    /// Its cookie is not the assigned one.
+    /// The cookie is not the assigned one.
     #[error("the cookie is wrong")]
     Cookie,
-    /// Its sublayer marks it as a fragment or as VCCV, neither of which was offered.
+    /// The sublayer marks the message as a fragment or as VCCV, neither of which was offered.
     #[error("the sublayer has unsupported flags")]
     Sublayer,
 }
 
 impl Transport {
-    /// Bytes of a data message up to the end of its Session ID.
+    /// Returns the length of a data header up to the end of its Session ID.
     pub const fn lead(self) -> usize {
         match self {
             Self::Udp => UDP_LEAD + SESSION_ID,
@@ -93,7 +95,7 @@ impl Transport {
 }
 
 impl Cookie {
-    /// `None` unless there are 0, 4 or 8 bytes.
+    /// Creates a cookie. Returns `None` unless it has 0, 4 or 8 bytes.
     pub fn new(bytes: &[u8]) -> Option<Self> {
         let mut cookie = Self::default();
         cookie.bytes.get_mut(..bytes.len())?.copy_from_slice(bytes);
@@ -101,7 +103,7 @@ impl Cookie {
         bytes.len().is_multiple_of(4).then_some(cookie)
     }
 
-    /// The value.
+    /// Returns the cookie's bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.length)]
     }
@@ -114,7 +116,7 @@ impl fmt::Debug for Cookie {
 }
 
 impl Format {
-    /// Bytes in front of the frame.
+    /// Returns the length of the data header in bytes.
     pub const fn header_len(&self, transport: Transport) -> usize {
         transport.lead() + self.cookie.length as usize + if self.sublayer { SUBLAYER } else { 0 }
     }
@@ -140,7 +142,7 @@ impl Format {
         }
     }
 
-    /// A whole data message.
+    /// Builds a complete data message.
     pub fn message(
         &self,
         transport: Transport,
@@ -154,15 +156,15 @@ impl Format {
         message
     }
 
-    /// Checks the header of a data message. Returns its sequence number, if it has one and one was asked for. The frame
-    /// begins at [`Self::header_len`].
+    /// Checks the header of a data message. Returns its sequence number, if it has one and one was asked for.
+    /// The frame begins at [`Self::header_len`].
     #[inline]
     pub fn read(&self, transport: Transport, datagram: &[u8]) -> Result<Option<u32>, DataError> {
         let header = datagram.get(transport.lead()..self.header_len(transport));
         let (cookie, sublayer) = header
             .ok_or(DataError::TooShort)?
             .split_at(self.cookie.length.into());
-        // A whole word is compared at once, so the time does not tell how many bytes were right.
+        // Comparing a whole word at once keeps the timing from revealing how many bytes match.
         if Cookie::new(cookie)
             .is_none_or(|given| u64::from_ne_bytes(given.bytes) != u64::from_ne_bytes(self.cookie.bytes))
         {

@@ -1,6 +1,6 @@
 //! The Message Digest AVP (RFC 3931 §4.3, §5.4.1), and the key that hides AVPs (§5.3).
 //!
-//! A queued message has no digest. The digest covers Nr, so it is added to each copy that leaves.
+//! A queued message has no digest. The digest covers Nr, so it is computed for each transmission.
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
@@ -18,10 +18,10 @@ use crate::secret::Secret;
 /// The offset of the first digest: it follows the Message Type AVP.
 const FIRST_AT: usize = CONTROL_HEADER_LEN + AVP_HEADER_LEN + 2;
 
-/// A message has one digest for each secret.
+/// A message has one digest per secret: the current one and the previous one.
 const DIGESTS_MAX: usize = 2;
 
-/// What a secret is hashed with to yield each key.
+/// The byte that is hashed with the secret to derive the hiding key. `FOR_DIGESTS` derives the digest key.
 const FOR_HIDING: u8 = 1;
 const FOR_DIGESTS: u8 = 2;
 
@@ -29,7 +29,7 @@ const FOR_DIGESTS: u8 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Algorithm {
-    /// HMAC-MD5, which every peer has.
+    /// HMAC-MD5, which every peer supports.
     Md5,
     /// HMAC-SHA-1.
     Sha1,
@@ -38,20 +38,21 @@ pub enum Algorithm {
 /// The secrets that are shared with a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Secrets {
-    /// `None` counts as the empty secret.
+    /// The current secret. `None` means the empty secret.
     pub current: Option<Secret>,
-    /// While a secret is being changed, each message has a digest for both, and either one is accepted.
+    /// The old secret during a rotation. Each message is then sent with both digests, and either one is
+    /// accepted.
     pub previous: Option<Secret>,
 }
 
-/// Why a control message is dropped before anything in it is used.
+/// Why a control message fails the digest check, and is dropped unprocessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DigestError {
     /// The second AVP is not a digest, or the message is a ZLB.
     #[error("the message has no digest")]
     Missing,
-    /// No digest fits a secret.
+    /// No digest matches any of the secrets.
     #[error("the message digest is wrong")]
     Wrong,
     /// The connection was opened with a secret, but has none now.
@@ -59,7 +60,7 @@ pub enum DigestError {
     NoSecret,
 }
 
-/// How a peer signs.
+/// The algorithm and the AVP type of a peer's digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Style {
     pub(crate) algorithm: Algorithm,
@@ -67,7 +68,7 @@ pub(crate) struct Style {
     pub(crate) is_cisco: bool,
 }
 
-/// The nonce of a message's sender, and that of its receiver.
+/// The sender's nonce and the receiver's nonce.
 pub(crate) type Nonces<'a> = [&'a [u8]; 2];
 
 impl Algorithm {
@@ -129,7 +130,7 @@ fn key(secret: &[u8], purpose: u8) -> Secret {
     Secret::new(Algorithm::Md5.hmac(secret, &[&[purpose]]))
 }
 
-/// The message with a digest for each secret. It must begin with a Message Type AVP.
+/// Returns the message with a digest added for each secret. The message must begin with a Message Type AVP.
 pub(crate) fn sign(message: &[u8], style: Style, secrets: &Secrets, nonces: Nonces<'_>) -> Vec<u8> {
     let mut value = vec![0; 1 + style.algorithm.len()];
     value[0] = style.algorithm.wire();
@@ -161,7 +162,7 @@ pub(crate) fn sign(message: &[u8], style: Style, secrets: &Secrets, nonces: Nonc
     signed
 }
 
-/// The digests of a message, each with its place.
+/// Returns the digest AVPs of a message, each with the offset of its value.
 fn digests(message: &[u8]) -> impl Iterator<Item = (usize, Avp<'_>)> {
     let is_digest = |avp: &Avp<'_>| {
         matches!(
@@ -186,12 +187,13 @@ fn style_of(avp: &Avp<'_>) -> Option<Style> {
     })
 }
 
-/// How a message claims to be signed.
+/// Returns the format of a message's digest, without verifying it.
 pub(crate) fn style(message: &[u8]) -> Option<Style> {
     digests(message).find_map(|(_, avp)| style_of(&avp))
 }
 
-/// Checks that a digest fits one of the secrets, with any of these `nonces`. Returns that secret's key for hidden AVPs.
+/// Checks that a digest matches one of the secrets, with any of these `nonces`. Returns that secret's key for
+/// hidden AVPs.
 pub(crate) fn verify(
     message: &[u8],
     secrets: &Secrets,

@@ -1,4 +1,4 @@
-//! Writes the version 3 form of a [`Message`] (RFC 3931 §6).
+//! Encodes a [`Message`] in the L2TPv3 format (RFC 3931 §6).
 
 use super::iana::attribute::*;
 use super::iana::{VENDOR_CISCO, circuit_status, cisco, pseudowire_type};
@@ -10,7 +10,7 @@ use crate::iana::{MessageType, VENDOR_IETF, call_result};
 use crate::ids::{SessionId, TunnelId};
 use crate::message::{Cdn, Message};
 
-/// The Data Sequencing level that asks for numbers on all frames.
+/// The Data Sequencing level that requests sequence numbers on all frames.
 const SEQUENCE_ALL: u16 = 2;
 
 /// The attributes that are sent without the M bit.
@@ -38,7 +38,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// `local` and `wire` describe the session, as far as the message is about one and they are known.
+    /// Encodes `message`. For a session message, `local` and `wire` describe the session, if they are known.
     pub(crate) fn encode(
         mut self,
         ns: u16,
@@ -47,7 +47,8 @@ impl<'a> Encoder<'a> {
         wire: Option<&Pseudowire>,
     ) -> Vec<u8> {
         let header = header(ns);
-        // Version 2 AVPs first, and the others without the M bit, make an SCCRQ that both versions accept.
+        // Both L2TP versions accept an SCCRQ that starts with the L2TPv2 AVPs and has no M bit on the L2TPv3
+        // AVPs.
         if self.control.may_fall_back && matches!(message, Message::Sccrq(_)) {
             self.out = message.encode(header, None);
             self.identity();
@@ -60,7 +61,7 @@ impl<'a> Encoder<'a> {
         self.out
     }
 
-    /// An SLI with this side's Circuit Status. A [`Message`] cannot hold it.
+    /// Encodes an SLI with the local Circuit Status, which a [`Message`] cannot represent.
     pub(crate) fn link_info(mut self, ns: u16, local: SessionId, wire: &Pseudowire, status: u16) -> Vec<u8> {
         self.begin(header(ns), Some(MessageType::Sli));
         self.ids(Some(local), wire);
@@ -203,7 +204,8 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Writes an AVP in the forms that the peer has used.
+    /// Writes an AVP in its standard form, its Cisco form or both, depending on which forms the peer has
+    /// used.
     fn put(&mut self, attribute: u16, value: impl AsRef<[u8]>) {
         let is_offer = self.out[1] & 0x0f != super::iana::VERSION as u8;
         let mandatory = !is_offer && !OPTIONAL.contains(&attribute);

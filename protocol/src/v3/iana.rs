@@ -42,7 +42,8 @@ pub mod pseudowire_type {
     pub const ETHERNET: u16 = 5;
     /// PPP frames.
     pub const PPP: u16 = 7;
-    /// The types that a connection lists, and reports to its owner when the peer requests them.
+    /// The pseudowire types that a connection advertises. Peer requests for these types are reported to the
+    /// application.
     pub const SUPPORTED: [u16; 3] = [PPP, ETHERNET, ETHERNET_VLAN];
 }
 
@@ -62,7 +63,7 @@ pub mod circuit_status {
 pub mod call_result {
     /// The pseudowire type is not supported.
     pub const UNSUPPORTED_TYPE: u16 = 14;
-    /// Sequence numbers were requested without a sublayer that has them.
+    /// Sequencing was requested without a sublayer that carries sequence numbers.
     pub const SEQUENCING_WITHOUT_SUBLAYER: u16 = 15;
 }
 
@@ -74,7 +75,7 @@ pub(crate) mod cisco {
     pub(crate) const DIGEST: u16 = 12;
     pub(crate) const INTERFACE_MTU: u16 = 14;
 
-    /// Cisco's attribute, and the one of the RFC that has the same meaning.
+    /// Pairs of a Cisco attribute type and the equivalent standard attribute type.
     const TWINS: [(u16, u16); 11] = [
         (1, ASSIGNED_CONNECTION_ID),
         (2, PSEUDOWIRE_CAPABILITIES),

@@ -1,22 +1,24 @@
 //! L2TPv3 (RFC 3931).
 //!
-//! A version 3 control connection is a [`Connection`](crate::Connection) too, with the same control channel, state
-//! machines, events and methods. This module translates its messages, and holds what version 2 does not have:
+//! A version 3 control connection is a [`Connection`](crate::Connection) too, with the same control channel,
+//! state machines, events and methods. This module translates its messages, and holds what version 2 does not
+//! have:
 //!
 //! * [`Opening`] reads a peer's first message, and [`Control`] is the state of a control connection.
 //! * [`Pseudowire`] is the state of a session, and [`Format`] reads and writes its data messages.
 //!
 //! # IDs
 //!
-//! Version 3 IDs have 32 bits. The upper half of a local ID is the [`TunnelId`](crate::TunnelId). The lower half is random
-//! in a Control Connection ID, and is the [`SessionId`](crate::SessionId) in a Session ID.
+//! Version 3 IDs have 32 bits. The upper half of a local ID is the [`TunnelId`](crate::TunnelId). The lower
+//! half is random in a Control Connection ID, and is the [`SessionId`](crate::SessionId) in a Session ID.
 //!
-//! Where the connection's events and methods have a 16-bit ID of the *peer*, it is only a handle. The real IDs are
-//! [`Control::peer_id`] and [`Pseudowire::peer_id`].
+//! Where the connection's events and methods have a 16-bit ID of the *peer*, it is only a handle. The real
+//! IDs are [`Control::peer_id`] and [`Pseudowire::peer_id`].
 //!
 //! # Transport
 //!
-//! Control messages are passed in and out as they are over UDP. Over IP, the caller removes and adds [`CONTROL_OVER_IP`].
+//! Control messages are passed in and out as they are over UDP. Over IP, the caller removes and adds
+//! [`CONTROL_OVER_IP`].
 
 mod control;
 mod data;

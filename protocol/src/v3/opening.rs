@@ -1,4 +1,4 @@
-//! A peer's first message, before a control connection exists for it.
+//! Parses, authenticates and refuses an L2TPv3 peer's first message, before a control connection exists.
 
 use std::net::Ipv4Addr;
 
@@ -13,45 +13,47 @@ use crate::iana::attribute::HOST_NAME;
 use crate::ids::TunnelId;
 use crate::message::{Message, Sccrq, StopCcn};
 
-/// A control message without a Control Connection ID that asks for version 3, or offers it.
+/// A control message that has no Control Connection ID and that requests or offers L2TPv3.
 #[derive(Clone, Copy, Debug)]
 pub struct Opening<'a> {
     header: Header<'a>,
 }
 
-/// What such a message turns out to be.
+/// The decoded contents of an [`Opening`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum First {
     /// An SCCRQ, for [`Connection::respond_v3`](crate::Connection::respond_v3).
     Request(Box<Request>),
-    /// A StopCCN from a peer that has not learned the local ID, with the ID that it has assigned. It is not authenticated
-    /// yet: pass it to that connection.
+    /// A StopCCN from a peer that has not yet received the local ID. The value is the peer's Control
+    /// Connection ID. The message is not authenticated yet: pass it to the connection with that peer ID.
     Stop(u32),
 }
 
-/// Why such a message is rejected.
+/// The reason why an [`Opening`] is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rejection {
-    /// It is not the first message of a connection, or does not say where an answer would go.
+    /// The message is not the first of a connection, or lacks the ID that a reply would be addressed to.
     Unreadable,
-    /// It must not be answered.
+    /// The Message Digest check failed. The message must not be answered.
     Digest(DigestError),
-    /// It is faulty.
+    /// The SCCRQ is invalid. The value holds the StopCCN to send.
     Refused(Refusal),
 }
 
-/// An SCCRQ whose digest, if it has one, is right. It can still be a replay: only the SCCCN proves the peer.
+/// An SCCRQ whose digest, if present, is valid. It may still be a replay: only the SCCCN authenticates the
+/// peer.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The message. Its tunnel ID is only a handle.
+    /// The decoded message. Its 16-bit tunnel ID is only a handle, not the peer's Control Connection ID.
     pub sccrq: Sccrq,
     control: Control,
 }
 
 impl<'a> Opening<'a> {
-    /// `None` for any other datagram, including an SCCRQ that offers only version 2.
+    /// Recognizes the first message of an L2TPv3 peer. Returns `None` for any other datagram, including an
+    /// SCCRQ that offers only L2TPv2.
     pub fn of(datagram: &'a [u8]) -> Option<Self> {
         let header = Header::decode(datagram).ok()?.filter(|header| header.id == 0)?;
         let is_offer = header.message_type() == Some(MessageType::Sccrq.wire())
@@ -64,7 +66,8 @@ impl<'a> Opening<'a> {
         self.header.version != VERSION
     }
 
-    /// The name by which the peer's secret is found: its Host Name, or else its Router ID in dotted form.
+    /// Returns the name for looking up the peer's secret: the Host Name, or else the Router ID in dotted
+    /// form.
     pub fn host_name(&self) -> Option<Vec<u8>> {
         let router = || {
             Some(
@@ -80,7 +83,8 @@ impl<'a> Opening<'a> {
             .or_else(router)
     }
 
-    /// Checks the digest, and reads the message. `local` is any tunnel ID, to be named in a refusal.
+    /// Verifies the digest and decodes the message. `local` is an arbitrary tunnel ID, used only in a
+    /// refusal.
     pub fn read(&self, local: TunnelId, secrets: &Secrets, permissive: bool) -> Result<First, Rejection> {
         match self.header.message_type().and_then(MessageType::from_wire) {
             Some(MessageType::StopCcn) => {
@@ -115,7 +119,8 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// Refuses an SCCRQ without checking it. `None` for another message, or if no answer can be addressed.
+    /// Builds the StopCCN that refuses an SCCRQ, without verifying the SCCRQ. Returns `None` for other
+    /// messages, or if the peer's Control Connection ID is missing.
     pub fn refuse(&self, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Option<Refusal> {
         let control = self.claimed();
         let is_answerable =
@@ -123,7 +128,8 @@ impl<'a> Opening<'a> {
         is_answerable.then(|| refusal(&control, local, secrets, result))
     }
 
-    /// What the message says of its sender without a secret. The peer's nonce stands in for the local one.
+    /// Returns the unverified peer parameters that can be read without a secret. The peer's nonce is also
+    /// used as a placeholder for the local nonce.
     fn claimed(&self) -> Control {
         let style = digest::style(self.header.message);
         let mut control = Control {
@@ -147,12 +153,12 @@ impl Request {
         self.control.peer_id
     }
 
-    /// Whether it has a nonce, so that all messages of the connection are authenticated.
+    /// Returns whether the SCCRQ has a nonce, in which case all messages of the connection are authenticated.
     pub fn is_authenticated(&self) -> bool {
         self.control.is_authenticated()
     }
 
-    /// The StopCCN that refuses the connection. `local` is any tunnel ID.
+    /// Builds the StopCCN that refuses the connection. `local` is an arbitrary tunnel ID.
     pub fn refuse(&self, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
         refusal(&self.control, local, secrets, result)
     }
@@ -171,7 +177,8 @@ impl Request {
     }
 }
 
-/// The peer gets no nonce, so the digest uses neither.
+/// Builds a StopCCN in reply to an SCCRQ. The peer never receives a local nonce, so the digest includes
+/// neither nonce.
 fn refusal(control: &Control, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
     let control = Control {
         peer_nonce: Vec::new(),

@@ -1,4 +1,5 @@
-//! What a version 3 session knows in addition to version 2, and how the peer's messages set it (RFC 3931 §5.4.4, §5.4.5).
+//! L2TPv3 session parameters (cookie, sublayer, sequencing, circuit status), and how they are read from the
+//! peer's messages (RFC 3931 §5.4.4, §5.4.5).
 
 use super::data::{Cookie, Format};
 use super::iana::attribute::*;
@@ -11,15 +12,15 @@ use crate::iana::error_code;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pseudowire {
-    /// What it carries: a [`pseudowire_type`].
+    /// The type of payload: a [`pseudowire_type`] value.
     pub kind: u16,
     /// The peer's Session ID; 0 until its ICRP has arrived.
     pub peer_id: u32,
-    /// Names the circuit. It is the same at both ends.
+    /// The Remote End ID, which identifies the circuit. It is the same at both ends.
     pub remote_end_id: Vec<u8>,
-    /// What the peer has asked for.
+    /// The format of sent data messages, as requested by the peer.
     pub send: Format,
-    /// What this side has asked for.
+    /// The format of received data messages, as requested by this side.
     pub receive: Format,
     /// The peer's last Circuit Status.
     pub peer_status: u16,
@@ -43,14 +44,14 @@ impl Default for Pseudowire {
 }
 
 impl Pseudowire {
-    /// Whether the peer's circuit takes frames. No data message may be sent while it does not.
+    /// Returns whether the peer's circuit accepts frames. If it does not, no data message may be sent.
     pub const fn is_active(&self) -> bool {
         self.peer_status & (circuit_status::ACTIVE | circuit_status::STANDBY) == circuit_status::ACTIVE
     }
 
-    /// Takes what the peer's ICRQ or ICRP says.
+    /// Stores the cookie from the peer's ICRQ or ICRP.
     pub(crate) fn learn_cookie(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
-        // Whatever the M bit says: without the right cookie, no frame would reach the peer.
+        // An invalid cookie is an error even without the M bit, because the peer would drop every frame.
         let cookie = Cookie::new(attributes.get(ASSIGNED_COOKIE).unwrap_or_default());
         let wrong = || {
             ResultCode::with_error(
@@ -63,7 +64,7 @@ impl Pseudowire {
         Ok(())
     }
 
-    /// Takes what the peer's ICRQ, ICRP or ICCN says.
+    /// Stores the sublayer, sequencing and circuit status from the peer's ICRQ, ICRP or ICCN.
     pub(crate) fn learn_format(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
         let bad = |text| Err(ResultCode::with_error(GENERAL_ERROR, error_code::BAD_VALUE, text));
         match attributes.u16(SUBLAYER) {
@@ -71,7 +72,7 @@ impl Pseudowire {
             Some(kind @ (0 | 1)) => self.send.sublayer = kind == 1,
             Some(_) => return bad("only the default L2-specific sublayer is supported"),
         }
-        // Level 1 asks for numbers on frames that are not IP. Numbering all frames satisfies it.
+        // Level 1 requests sequence numbers on non-IP frames. Sequencing all frames satisfies it.
         match attributes.u16(DATA_SEQUENCING) {
             None => {}
             Some(level @ 0..=2) => self.send.sequencing = level > 0,
@@ -96,7 +97,7 @@ impl Pseudowire {
     }
 }
 
-/// The value of an ID's AVP, unless it is missing or 0.
+/// Returns the value of a 32-bit ID AVP, or `None` if it is missing or 0.
 pub(crate) fn id(attributes: &Attributes<'_>, attribute: u16) -> Option<u32> {
     attributes.u32(attribute).filter(|id| *id != 0)
 }

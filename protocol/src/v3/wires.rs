@@ -1,7 +1,8 @@
-//! The pseudowires of one control connection, and the 16-bit handles that stand for the peer's Session IDs.
+//! Stores the pseudowires of one control connection, and maps the peer's 32-bit Session IDs to 16-bit
+//! handles.
 //!
-//! An entry outlives its call, because the CDN is encoded after the call has been removed. [`Wires::sweep`] deletes such
-//! entries once they are as many as the others.
+//! An entry outlives its call, because the CDN is encoded after the call has been removed. [`Wires::sweep`]
+//! deletes these stale entries each time the table has doubled in size.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +10,15 @@ use super::Pseudowire;
 use crate::call::Calls;
 use crate::ids::SessionId;
 
-/// Dead entries that are tolerated before a sweep.
+/// Number of entries added to the sweep threshold, so that a small table is not swept constantly.
 const SLACK: usize = 16;
 
-/// See the module.
+/// The pseudowires of one control connection, indexed by handle and by the peer's Session ID.
 #[derive(Debug, Default)]
 pub(crate) struct Wires {
     by_handle: BTreeMap<SessionId, Pseudowire>,
     handles: BTreeMap<u32, SessionId>,
-    /// By local ID: the calls that this side has requested, until the peer answers.
+    /// Locally initiated calls that the peer has not answered yet, by local session ID.
     placed: BTreeMap<SessionId, Pseudowire>,
     last_handle: u16,
     sweep_at: usize,
@@ -69,7 +70,7 @@ impl Wires {
         Some(handle)
     }
 
-    /// Deletes the entries of calls that have ended, if there may be many.
+    /// Deletes the entries of ended calls, if the table has reached the sweep threshold.
     pub(crate) fn sweep(&mut self, calls: &Calls) {
         if self.by_handle.len() + self.placed.len() < self.sweep_at {
             return;

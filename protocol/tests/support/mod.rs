@@ -1,4 +1,5 @@
-//! Two connections on virtual time, joined by a network that loses, repeats and reorders by a seed.
+//! Test fixture: a LAC and an LNS on virtual time, joined by a simulated network. A seed determines which
+//! datagrams are lost, duplicated and reordered.
 
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
@@ -11,7 +12,7 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::{Iccn, Icrq, Message, Sccrq};
 use holdfast_protocol::{Connection, Dial, Event, SessionId, Settings, TunnelId};
 
-/// xorshift64*: small, and the same on every machine.
+/// The xorshift64* random number generator, which is small and gives the same sequence on every machine.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -36,14 +37,14 @@ impl Random {
     }
 }
 
-/// What a path does to datagrams.
+/// Loss, duplication and delay of the simulated network.
 #[derive(Clone, Copy, Debug)]
 pub struct Path {
     /// Percent lost.
     pub loss: u64,
     /// Percent delivered twice.
     pub duplicates: u64,
-    /// Least and most delay; different delays reorder.
+    /// Minimum and maximum delay. Varying delays reorder datagrams.
     pub delay_ms: (u64, u64),
 }
 
@@ -73,7 +74,7 @@ impl Side {
     }
 }
 
-/// A LAC and an LNS with one tunnel. Progress is accepted `commit_delay` after it was made.
+/// A LAC and an LNS with one tunnel. Progress is committed immediately, except on the `withheld` side.
 pub struct Pair {
     pub now: Duration,
     pub lac: Connection,
@@ -82,11 +83,11 @@ pub struct Pair {
     pub events: Vec<(Duration, Side, Event)>,
     pub path: Path,
     pub random: Random,
-    /// Set to stop a side's gate from opening.
+    /// The side whose progress is not committed, so that its output is held back.
     pub withheld: Option<Side>,
     in_flight: BTreeMap<(Duration, u64), (Side, Vec<u8>)>,
     sent: u64,
-    /// Whether the LNS takes calls: it does, under the id of the peer's plus 1000.
+    /// Whether the LNS accepts calls. Its session ID is the peer's session ID plus 1000.
     pub takes_calls: bool,
 }
 
@@ -119,7 +120,7 @@ pub fn dial(serial: u32) -> Dial {
     }
 }
 
-/// The id under which the LNS of a [`Pair`] takes the peer's call.
+/// Returns the session ID that the LNS of a [`Pair`] assigns to the peer's call.
 pub fn answer_id(peer: SessionId) -> SessionId {
     session(peer.get() + 1000)
 }
@@ -146,7 +147,7 @@ impl Pair {
         self.lns.as_mut().expect("the SCCRQ has arrived")
     }
 
-    /// Runs until `end` or until nothing is left to happen.
+    /// Processes all datagrams and timeouts up to `end`.
     pub fn run_until(&mut self, end: Duration) {
         self.settle();
         while let Some(next) = self.next_time().filter(|next| *next <= end) {
@@ -188,7 +189,7 @@ impl Pair {
         }
     }
 
-    /// Drains events, commits, and puts what may leave onto the path.
+    /// Drains the events of both sides, commits their progress and sends the released datagrams.
     pub fn settle(&mut self) {
         self.settle_side(Side::Lac);
         self.settle_side(Side::Lns);
@@ -245,7 +246,7 @@ impl Pair {
     }
 }
 
-/// An LNS's answer to a first datagram, if that is an SCCRQ.
+/// Creates the LNS side of the connection, if the datagram is an acceptable SCCRQ.
 pub fn respond(settings: &Settings, now: Duration, octets: &[u8]) -> Option<Connection> {
     let Ok(Packet::Control(packet)) = header::decode(octets) else {
         return None;

@@ -1,4 +1,5 @@
-//! A peer that says exactly what a test tells it to, against one connection whose gate is always open.
+//! Test fixture: a scripted peer that sends exact messages to one connection, whose progress is committed
+//! immediately.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub struct Scripted {
     pub connection: Connection,
     /// The peer's next Ns.
     pub ns: u16,
-    /// What the peer acknowledges.
+    /// The peer's next Nr.
     pub nr: u16,
 }
 
@@ -81,7 +82,7 @@ pub fn cdn(assigned: Option<u16>) -> Message {
     })
 }
 
-/// A body of this message type and these AVPs (M, vendor, attribute, value).
+/// Encodes a message body from a message type and AVPs, given as (M bit, vendor, attribute, value).
 pub fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
     let message_type = message_type.to_be_bytes();
     let mut out = Vec::new();
@@ -138,7 +139,8 @@ impl Scripted {
         lns
     }
 
-    /// An LNS with a call: its id 0x4004, the peer's 0x3003; `connected` after the ICCN.
+    /// An LNS with one call, with local ID 0x4004 and peer ID 0x3003. If `connected` is set, the ICCN has
+    /// arrived.
     pub fn with_call(connected: bool) -> Self {
         let mut lns = Self::open();
         lns.offer(0x3003, 0x4004);
@@ -149,7 +151,7 @@ impl Scripted {
         lns
     }
 
-    /// The peer offers a call and it is taken.
+    /// Sends an ICRQ and makes the connection accept the call.
     pub fn offer(&mut self, peer: u16, local: u16) -> Vec<Sent> {
         self.send(None, &icrq(peer));
         self.events();
@@ -181,7 +183,7 @@ impl Scripted {
         self.send_body(session, &encoded[header::CONTROL_HEADER_LEN..])
     }
 
-    /// Sends with the next Ns, acknowledging all; returns the answer.
+    /// Sends `body` with the next Ns, acknowledging all received messages. Returns the replies.
     pub fn send_body(&mut self, session: Option<u16>, body: &[u8]) -> Vec<Sent> {
         let ns = self.ns;
         self.ns = self.ns.wrapping_add(1);
@@ -203,7 +205,7 @@ impl Scripted {
         self.drain()
     }
 
-    /// Lets time pass, with what it brings about.
+    /// Advances time, runs the timers and returns the messages that the connection sent.
     pub fn wait(&mut self, span: Duration) -> Vec<Sent> {
         let end = self.now + span;
         let mut out = Vec::new();
@@ -220,7 +222,8 @@ impl Scripted {
         std::iter::from_fn(|| self.connection.poll_event()).collect()
     }
 
-    /// Opens the gate and takes what leaves; the peer acknowledges it with its next message.
+    /// Commits the connection's progress and returns the messages that it sends. The peer's next message
+    /// acknowledges them.
     pub fn drain(&mut self) -> Vec<Sent> {
         self.connection.accept(self.now, self.connection.progress());
         let mut out = Vec::new();
@@ -256,7 +259,7 @@ pub fn sccrp() -> Sccrp {
     }
 }
 
-/// The response that the SCCCN of an honest peer carries.
+/// Builds the SCCCN with the correct response to the challenge in the sent SCCRP.
 pub fn response_to(sent: &[Sent], secret: &Secret) -> Scccn {
     let challenge = sent.iter().find_map(|sent| match &sent.message {
         Some(Message::Sccrp(sccrp)) => sccrp.challenge.clone(),
@@ -268,7 +271,7 @@ pub fn response_to(sent: &[Sent], secret: &Secret) -> Scccn {
     Scccn { response }
 }
 
-/// Result and error of the one StopCCN that was sent.
+/// Returns the result and error codes of the StopCCN, which must be the only message in `sent`.
 pub fn stopped(sent: &[Sent]) -> (u16, Option<u16>) {
     let [
         Sent {
@@ -282,7 +285,8 @@ pub fn stopped(sent: &[Sent]) -> (u16, Option<u16>) {
     (result.result, result.error)
 }
 
-/// Header session, result and error of the one CDN that was sent.
+/// Returns the header's session ID and the result and error codes of the CDN, which must be the only message
+/// in `sent`.
 pub fn disconnected(sent: &[Sent]) -> (u16, u16, Option<u16>) {
     let [
         Sent {
@@ -300,7 +304,7 @@ pub fn disconnected(sent: &[Sent]) -> (u16, u16, Option<u16>) {
     )
 }
 
-/// Nothing but an acknowledgement was sent.
+/// Returns whether `sent` is a single ZLB with this Nr.
 pub fn only_acknowledged(sent: &[Sent], nr: u16) -> bool {
     matches!(sent, [Sent { header, message: None }] if header.nr == nr)
 }

@@ -1,4 +1,5 @@
-//! Digests, challenges and hidden AVPs. The fixed digests were computed with Python and OpenSSL, for the secret `holdfast`.
+//! Tests L2TPv3 message digests, challenges and hidden AVPs. The fixed digests were computed with Python and
+//! OpenSSL, for the secret `holdfast`.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::peer::*;
 
 const SECRET: Option<&str> = Some("holdfast");
 
-/// The digests of the SCCRQ, the SCCRP, the SCCCN and its ACK, each behind its type.
+/// The digests of the SCCRQ, the SCCRP, the SCCCN and its ACK. Each starts with the digest type.
 const MD5: [&str; 4] = [
     "00 cc03406ac89c6781d93a0e7454008f03",
     "00 db0d4db7e1c025520d0b5f1dc3d49160",

@@ -1,4 +1,4 @@
-//! The setup and the end of control connections.
+//! Tests the setup and teardown of L2TPv3 control connections.
 
 use holdfast_protocol::message::Message;
 use holdfast_protocol::v3::{First, Offer, Opening, Rejection};

@@ -1,4 +1,4 @@
-//! L2TPv3 against handwritten messages. A test's name begins with the numbers of its cases.
+//! Tests L2TPv3 with handwritten messages. A test's name begins with the numbers of the cases that it covers.
 
 mod authentication;
 mod connections;

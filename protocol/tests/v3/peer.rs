@@ -1,4 +1,5 @@
-//! An L2TPv3 peer that writes its messages byte by byte, against one connection.
+//! Test fixture: a scripted L2TPv3 peer that builds its messages byte by byte and sends them to one
+//! connection.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ pub const THEIRS: u32 = 0x1111_1111;
 pub const OUR_SESSION: u32 = 0x2222_0005;
 pub const THEIR_SESSION: u32 = 0x7000_0001;
 
-/// A message of the connection.
+/// A message that the connection under test sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sent(pub Vec<u8>);
 
@@ -35,7 +36,7 @@ pub fn hex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// `flags` are the M and H bits.
+/// Encodes an AVP. `flags` holds the M and H bits.
 pub fn avp_with(flags: u16, vendor: u16, number: u16, value: impl AsRef<[u8]>) -> Vec<u8> {
     let head = [flags | (6 + value.as_ref().len() as u16), vendor, number];
     [&head.map(u16::to_be_bytes).concat(), value.as_ref()].concat()
@@ -58,7 +59,8 @@ pub fn message(id: u32, (ns, nr): (u16, u16), kind: u16, avps: &[Vec<u8>]) -> Ve
     [head.map(u16::to_be_bytes).concat(), body].concat()
 }
 
-/// What an SCCRQ and an SCCRP must have, behind `first`. Of two AVPs of one type, the first counts.
+/// Returns `first`, followed by the AVPs that an SCCRQ or SCCRP requires. An AVP in `first` overrides a later
+/// one of the same type.
 pub fn identity(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
     [
         first,
@@ -88,7 +90,7 @@ pub fn icrq(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
     .concat()
 }
 
-/// The values whose nonce counts up from `first`.
+/// Returns local parameters whose nonce bytes count up from `first`.
 pub fn local(id_suffix: u16, first: u8) -> Local {
     Local {
         router_id: 2,
@@ -113,7 +115,7 @@ pub fn settings(secret: Option<&str>) -> Settings {
 }
 
 impl Sent {
-    /// 0 for a ZLB.
+    /// Returns the message type, or 0 for a ZLB.
     pub fn kind(&self) -> u32 {
         self.number(0).unwrap_or(0)
     }
@@ -149,7 +151,7 @@ impl Peer {
         }
     }
 
-    /// The connection that answers an SCCRQ.
+    /// Creates the connection under test from an SCCRQ.
     pub fn open(sccrq: &[u8], secret: Option<&str>) -> Result<Self, Rejection> {
         let First::Request(request) =
             Opening::of(sccrq)
@@ -171,7 +173,7 @@ impl Peer {
         })
     }
 
-    /// A connection without a secret that is up.
+    /// Creates an established connection without a secret.
     pub fn established() -> Self {
         let mut peer = Self::open(&message(0, (0, 0), 1, &identity(&[])), None).expect("acceptable");
         peer.take();
@@ -179,7 +181,7 @@ impl Peer {
         peer
     }
 
-    /// The same with a call, which lacks its ICCN.
+    /// Creates an established connection with a call that is waiting for its ICCN.
     pub fn called(first: &[Vec<u8>]) -> Self {
         let mut peer = Self::established();
         assert_eq!(peer.say(10, &icrq(first))[0].kind(), 11);

@@ -1,4 +1,4 @@
-//! Sessions, in both roles.
+//! Tests L2TPv3 sessions, as initiator and as responder.
 
 use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::{Cookie, Format, Offer, Pseudowire};
@@ -18,7 +18,8 @@ fn refusal(first: &[Vec<u8>]) -> (u32, u8, u8) {
     cdn.result()
 }
 
-/// A connection that has dialled a peer with this pseudowire type, and requests the circuit `line`.
+/// Creates a connection to a peer that advertises the pseudowire type `listed`, and requests the circuit
+/// `line`.
 fn dialled(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<Sent>) {
     let offer = Offer {
         digest: None,

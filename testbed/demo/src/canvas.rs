@@ -1,6 +1,6 @@
-//! The picture of the cluster: answered pings as a line of bars, and who owns how many groups.
+//! Draws the cluster demo's live chart: ping replies as a row of bars, and the groups of each node.
 //!
-//! On a terminal the picture stands below the news and is drawn anew with each sample; elsewhere every second is one plain line.
+//! On a terminal, the chart is redrawn below the messages. Otherwise, one plain line is printed per second.
 
 use std::collections::VecDeque;
 use std::io::{IsTerminal, Write};
@@ -10,51 +10,51 @@ use holdfast_lab::load_generator::Report;
 
 use super::screen::Screen;
 
-/// Bars in the picture; each stands for some samples.
+/// Number of bars in the chart.
 const WIDTH: usize = 72;
 const SAMPLES_PER_BAR: u32 = 5;
-/// Bars on a plain line.
+/// Bars per line when the output is not a terminal.
 const PLAIN_WIDTH: usize = 10;
-/// Samples in slow motion, where each is a bar, and how many of them come before the event.
+/// Width of the slow-motion view, which has one bar per sample. `SLOW_LEAD` of these precede the event.
 const SLOW_WIDTH: usize = 60;
 const SLOW_LEAD: usize = 5;
 /// Heights of a bar, none to full.
 const BARS: [char; 9] = ['.', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Groups that one character of a node's bar stands for.
+/// Scale of the bar that shows a node's groups.
 const GROUPS_PER_CHARACTER: u32 = 8;
 
-/// See the module.
+/// The live chart of the cluster demo.
 #[derive(Debug)]
 pub struct Canvas {
     screen: Screen,
-    /// There is a terminal to draw on.
+    /// Whether the output is a terminal that supports redrawing.
     live: bool,
-    /// Pings that are answered within a second if all are.
+    /// Ping replies per second without any loss.
     full_rate: f64,
     bars: VecDeque<Bar>,
-    /// What the next bar is to be marked with.
+    /// The marker for the next bar.
     mark: Option<char>,
-    /// Time of the last bar, milliseconds, and the answers by then; the same of the last sample.
+    /// Time and reply count at the end of the last bar. `sample_end` has them for the last sample.
     bar_end: Count,
     sample_end: Count,
-    /// Samples since the last bar, bars since the last plain line.
+    /// Samples since the last bar. `unsaid` counts the bars since the last plain line.
     undrawn: u32,
     unsaid: usize,
-    /// The last samples, and those around the last event.
+    /// The most recent samples. `slow` holds those around the last event.
     recent: VecDeque<char>,
     slow: Vec<char>,
-    /// Lines of the picture that stand on the terminal.
+    /// Number of chart lines currently on the terminal.
     drawn: usize,
 }
 
-/// One bar and what stands below it.
+/// One bar and the marker below it.
 #[derive(Clone, Copy, Debug)]
 struct Bar {
     height: char,
     mark: char,
 }
 
-/// How many pings had been answered at a time.
+/// The number of ping replies up to a point in time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     at_ms: u64,
@@ -62,7 +62,7 @@ struct Count {
 }
 
 impl Count {
-    /// Answers a second since an earlier count.
+    /// Returns the replies per second since `earlier`.
     fn rate_since(self, earlier: Self) -> f64 {
         let milliseconds = self.at_ms.saturating_sub(earlier.at_ms).max(1);
         self.answered.saturating_sub(earlier.answered) as f64 * 1000.0 / milliseconds as f64
@@ -88,25 +88,25 @@ impl Canvas {
         }
     }
 
-    /// One line of news, above the picture.
+    /// Prints a message above the chart.
     pub fn say(&mut self, text: &str) {
         self.erase();
         self.screen.say(text);
     }
 
-    /// News that shows in the picture too: `mark` stands below the next bar, and slow motion begins.
+    /// Prints a message, puts `mark` below the next bar, and starts a slow-motion recording.
     pub fn event(&mut self, mark: char, text: &str) {
         self.mark = Some(mark);
         self.slow = self.recent.iter().copied().collect();
         self.say(text);
     }
 
-    /// The last event, a bar a sample.
+    /// Returns the bars around the last event, one per sample.
     pub fn slow_motion(&self) -> String {
         self.slow.iter().collect()
     }
 
-    /// The time before is not drawn.
+    /// Starts the chart at this report.
     pub fn begin(&mut self, report: &Report) {
         self.sample_end = count(report);
         self.bar_end = self.sample_end;
@@ -189,11 +189,11 @@ impl Canvas {
             ));
         }
         self.drawn = lines.len();
-        // Lines that are too long for the terminal must not wrap: the cursor would not find back.
+        // Disable line wrapping, or `erase` would move the cursor up by too few lines.
         write(&format!("\x1b[?7l{}\n\x1b[?7h", lines.join("\n")));
     }
 
-    /// Takes the picture away; the next news or picture stands in its place.
+    /// Erases the chart, so that the next output replaces it.
     fn erase(&mut self) {
         if self.drawn > 0 {
             write(&format!("\x1b[{}A\x1b[J", self.drawn));
@@ -202,7 +202,8 @@ impl Canvas {
     }
 }
 
-/// In one piece, so that an interrupt finds the terminal whole. Who does not read it misses it.
+/// Writes `text` in one piece, so that an interrupt cannot leave the terminal in a changed mode. Ignores
+/// errors.
 fn write(text: &str) {
     let mut output = std::io::stdout().lock();
     let _ = output.write_all(text.as_bytes()).and_then(|()| output.flush());
@@ -215,7 +216,7 @@ fn count(report: &Report) -> Count {
     }
 }
 
-/// Keeps the last `limit`.
+/// Appends `item`, keeping at most `limit` items.
 fn push<T>(queue: &mut VecDeque<T>, item: T, limit: usize) {
     if queue.len() == limit {
         queue.pop_front();
@@ -223,7 +224,7 @@ fn push<T>(queue: &mut VecDeque<T>, item: T, limit: usize) {
     queue.push_back(item);
 }
 
-/// The bar for a share of the full height, rounded; only silence has none.
+/// Returns the bar for a fraction of the full height. Only exactly zero gives the empty bar.
 fn bar(share: f64) -> char {
     let top = (BARS.len() - 1) as f64;
     let least = if share > 0.0 { 1.0 } else { 0.0 };
@@ -248,7 +249,7 @@ mod tests {
         canvas
     }
 
-    /// A sample every 20 ms, a ping every millisecond, unanswered within `silence`.
+    /// Feeds a sample every 20 ms, with one ping per millisecond that is answered except during `silence`.
     fn play(canvas: &mut Canvas, samples: std::ops::Range<u64>, silence: std::ops::Range<u64>) {
         for sample in samples {
             let at_ms = (sample + 1) * 20;

@@ -1,8 +1,8 @@
-//! Three nodes behind an anycast address: the one that owns most is killed, the others take over what it had. In the end
-//! two nodes are killed, and the last one keeps the subscribers online.
+//! The cluster demo: three nodes behind an anycast address. The node with the most groups is killed, and its
+//! groups fail over. Finally two nodes are killed, and the last one keeps the subscribers online.
 //!
-//! The lab, the LACs and the judgement are those of the chaos scenarios. What is done to the nodes happens on a thread of
-//! its own, while this one draws what the subscribers see of it.
+//! The demo uses the lab, the LACs and the checks of the chaos scenarios. A second thread injects the faults,
+//! while the main thread draws the chart.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -21,20 +21,20 @@ const TUNNELS: u32 = 20;
 const SESSIONS: u32 = 200;
 /// Milliseconds between two BFD packets.
 const BFD_MS: u32 = 100;
-/// Milliseconds between two pings of a session; more where all together would be too many for a small machine.
+/// Ping interval of each session. It grows with many sessions, to suit a small machine.
 const PING_INTERVAL_MS: u32 = 20;
 const MAX_PINGS_PER_MS: u32 = 10;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-/// Between two looks at who owns what; each is a process of its own.
+/// How often the cluster status is polled. Each poll starts a process.
 const VIEW_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a node that is back is watched before it gets its groups.
+/// Pause between a node's restart and its undrain.
 const REST: Duration = Duration::from_secs(1);
-/// A LAC that has had no answer by then gives its tunnel up.
+/// A LAC gives up its tunnel after this time without a reply.
 const ANSWER_LIMIT: Duration = Duration::from_secs(31);
-/// The cluster may take so long to agree again, or to carry out an order.
+/// How long the cluster may take to settle or to complete a command.
 const AGREE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Plays the demonstration; whether the subscribers noticed nothing but silence.
+/// Runs the demo. Returns whether the subscribers saw nothing worse than traffic gaps.
 pub fn play(setting: &Setting, program: &Path, screen: Screen) -> Result<bool> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut show = Show::open(sessions, program, screen)?;
@@ -46,21 +46,22 @@ pub fn play(setting: &Setting, program: &Path, screen: Screen) -> Result<bool> {
     Ok(verdict.passed() && report.sessions_open == u64::from(sessions))
 }
 
-/// The lab and its picture.
+/// The lab and its chart.
 struct Show {
     stage: Stage,
     canvas: Canvas,
-    /// The last one that a node gave.
+    /// The most recent cluster status.
     view: Mutex<View>,
     ping_interval_ms: u32,
 }
 
-/// What the subscribers saw of something done to a node.
+/// The gaps that one demo step caused.
 struct Seen {
     what: &'static str,
     node: u8,
     since: SinceMark,
-    /// A bar for each sample, from right before it; absent if not everybody pings within each sample.
+    /// One bar per sample, starting just before the event. `None` if the ping interval is longer than a
+    /// sample.
     slow_motion: Option<String>,
 }
 
@@ -117,7 +118,7 @@ impl Show {
         })
     }
 
-    /// Everything, step by step; what was seen of each goes to `seen`.
+    /// Runs all steps and appends their results to `seen`.
     fn perform(&mut self, setting: &Setting, seen: &mut Vec<Seen>) -> Result<()> {
         self.watch(setting.watched)?;
         let victim = self.stage.owner()?;
@@ -151,7 +152,7 @@ impl Show {
         self.seen("quorum lost by the kill", second)
     }
 
-    /// Nothing is done.
+    /// Draws the chart for `time` without injecting a fault.
     fn watch(&mut self, time: Duration) -> Result<()> {
         self.draw_while(|bed, view| look(bed, view, time))
     }
@@ -183,7 +184,7 @@ impl Show {
         self.seen("start", node)
     }
 
-    /// Orders the groups' return.
+    /// Undrains the node, so that it gets its groups back.
     fn give_back(&mut self, node: u8, watched: Duration) -> Result<Seen> {
         let id = node.to_string();
         let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
@@ -195,7 +196,7 @@ impl Show {
         self.seen("undrain", node)
     }
 
-    /// Does something and waits until every tunnel has been answered since.
+    /// Runs `work`, then waits until every tunnel has had a HELLO answered.
     fn event(
         &mut self,
         mark: char,
@@ -208,7 +209,7 @@ impl Show {
         let deadline = Instant::now() + ANSWER_LIMIT;
         loop {
             let since = since_mark(&self.stage.simulator.report()?)?;
-            // Those that have not been answered by then are counted.
+            // Tunnels without a reply by the deadline are reported.
             if since.control_gaps_ms.iter().all(Option::is_some) || Instant::now() > deadline {
                 return Ok(());
             }
@@ -216,7 +217,7 @@ impl Show {
         }
     }
 
-    /// Tells the gaps since the mark.
+    /// Prints and returns the gaps since the last mark.
     fn seen(&mut self, what: &'static str, node: u8) -> Result<Seen> {
         let report = self.stage.simulator.report()?;
         let seen = Seen {
@@ -229,7 +230,7 @@ impl Show {
         Ok(seen)
     }
 
-    /// Takes sample after sample while `work` goes on beside.
+    /// Updates the chart while `work` runs on another thread.
     fn draw_while(&mut self, work: impl FnOnce(&mut Bed, &Mutex<View>) -> Result<()> + Send) -> Result<()> {
         let Self {
             stage, canvas, view, ..
@@ -272,7 +273,7 @@ impl Seen {
     }
 }
 
-/// Asks for the view again and again.
+/// Polls the cluster status for `time`.
 fn look(bed: &Bed, view: &Mutex<View>, time: Duration) -> Result<()> {
     let end = Instant::now() + time;
     while Instant::now() < end {
@@ -282,7 +283,7 @@ fn look(bed: &Bed, view: &Mutex<View>, time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the cluster is settled as is wanted.
+/// Waits until the cluster has settled and its status satisfies `wanted`.
 fn agree(bed: &Bed, view: &Mutex<View>, wanted: impl Fn(&View) -> bool) -> Result<()> {
     let deadline = Instant::now() + AGREE_LIMIT;
     while !(refresh(bed, view) && wanted(&lock(view))) {
@@ -298,7 +299,8 @@ fn agree(bed: &Bed, view: &Mutex<View>, wanted: impl Fn(&View) -> bool) -> Resul
     Ok(())
 }
 
-/// Takes a new view; whether it is a settled one. Without a quorum the old one stays.
+/// Updates the cluster status and returns whether the cluster has settled. Without a quorum, the old status
+/// is kept.
 fn refresh(bed: &Bed, view: &Mutex<View>) -> bool {
     let Ok(new) = bed.view() else { return false };
     let settled = new.is_settled();
@@ -327,7 +329,7 @@ fn owned(member: &cluster::Member) -> String {
     format!("node {} owns {}", member.id, member.groups)
 }
 
-/// The end: what the subscribers saw.
+/// Prints the final results.
 fn summary(sessions: u32, report: &Report, verdict: &Verdict, seen: &[Seen]) {
     println!();
     println!("Results for {sessions} subscribers");

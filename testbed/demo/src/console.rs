@@ -1,4 +1,4 @@
-//! `demo --console`: three nodes on loopback with lively subscribers, which run until the user stops them.
+//! `demo --console`: three nodes on loopback with active subscribers, which run until the user stops them.
 
 mod subscribers;
 
@@ -33,7 +33,8 @@ struct Ports {
     web: u16,
 }
 
-/// Runs for so long, or else until it is interrupted. Returns whether the API then lists all subscribers that should be online.
+/// Runs for `time`, or until interrupted. Returns whether the API then lists all subscribers that should be
+/// online.
 pub fn play(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<bool> {
     let folder = cleanup::temporary_folder("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;

@@ -1,7 +1,7 @@
-//! The demonstration: subscribers dial in, a node is killed with -9 before your eyes, nobody notices.
+//! The `demo` command: subscribers dial in, a node is killed with -9, and no session is lost.
 //!
-//! As root three nodes behind an anycast address ([`cluster`]); else, or if asked for, one node ([`one`]).
-//! [`console`] shows the web console instead.
+//! As root, the demo runs three nodes behind an anycast address ([`cluster`]). Otherwise, or on request, it
+//! runs one node ([`one`]). [`console`] shows the web console instead.
 
 mod canvas;
 mod cluster;
@@ -55,11 +55,11 @@ pub struct Options {
     program: Option<PathBuf>,
 }
 
-/// How to play, one node or three.
+/// Parameters of the standalone and cluster demos.
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     sessions: Option<u32>,
-    /// Time of watching before the kill, and again after the restart.
+    /// How long traffic is shown before the kill, and again after the restart.
     watched: Duration,
     dead: Duration,
     /// How long the cluster has no quorum.

@@ -1,4 +1,5 @@
-//! One node, for which no privilege is needed: killed with -9, started again on the same data.
+//! The standalone demo, which needs no privileges: one node is killed with -9 and restarted on the same data
+//! directory.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,15 +13,14 @@ use holdfast_lab::load_generator::{Checked, Plan, Report, Simulator};
 use super::Setting;
 use super::screen::Screen;
 
-/// Between two pings of a session.
 const PING_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two lines on the screen.
+/// Interval between status lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 const LACS: u16 = 2;
 
-/// Subscribers, unless told otherwise.
+/// Default number of subscribers.
 const SESSIONS: u32 = 20;
 
 /// The node, its subscribers and the screen.
@@ -31,7 +31,7 @@ struct Demo {
     screen: Screen,
 }
 
-/// Plays the demonstration; whether the subscribers noticed nothing but silence.
+/// Runs the demo. Returns whether the subscribers saw nothing worse than a traffic gap.
 pub fn play(setting: &Setting, program: &Path, keep: bool, screen: Screen) -> Result<bool, Error> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut demo = Demo::start(sessions, program, screen)?;
@@ -114,7 +114,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Shows what the subscribers see, a line a second.
+    /// Prints one status line per second for `time`.
     fn watch(&mut self, time: Duration) -> Result<(), Error> {
         let end = Instant::now() + time;
         let mut next = Instant::now() + LINE_INTERVAL;
@@ -142,7 +142,7 @@ impl Demo {
         Ok(())
     }
 
-    /// What the subscribers saw; whether it was nothing but silence.
+    /// Prints the results. Returns whether all sessions survived undisturbed.
     fn conclude(&self, sessions: u32, report: &Report, checked: &Checked) -> bool {
         self.screen.summary(sessions, report, checked);
         let up = report.sessions_open == u64::from(sessions);
@@ -171,7 +171,7 @@ impl Demo {
     }
 }
 
-/// What the node has printed since its last start on how to dial in.
+/// Returns the dial-in instructions that the node printed at its last start.
 fn dial_in(printed: &str) -> impl Iterator<Item = &str> {
     let start = printed.rfind("Development mode").unwrap_or(printed.len());
     printed[start..]

@@ -1,10 +1,10 @@
-//! What the demonstration shows: plain lines with the time since its start, readable without a terminal.
+//! The demo's text output: plain lines with the elapsed time, readable without a terminal.
 
 use std::time::Instant;
 
 use holdfast_lab::load_generator::{Checked, Report};
 
-/// Writes lines.
+/// Prints timestamped lines.
 #[derive(Debug)]
 pub struct Screen {
     start: Instant,
@@ -17,12 +17,11 @@ impl Screen {
         }
     }
 
-    /// One line of news.
     pub fn say(&self, text: &str) {
         println!("{:6.1} s  {text}", self.start.elapsed().as_secs_f64());
     }
 
-    /// One line on how the subscribers fare.
+    /// Prints one line with the session and ping counts.
     pub fn line(&self, report: &Report) {
         let missing = report.pings_sent - report.pings_answered;
         self.say(&format!(
@@ -36,7 +35,7 @@ impl Screen {
         ));
     }
 
-    /// The end: what the subscribers saw.
+    /// Prints the final results.
     pub fn summary(&self, sessions: u32, report: &Report, checked: &Checked) {
         println!();
         println!("Results for {sessions} subscribers");

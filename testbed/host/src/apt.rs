@@ -1,4 +1,4 @@
-//! Installs Debian packages on the host where a program is missing.
+//! Installs the Debian packages of programs that are missing on the host.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -10,12 +10,12 @@ use crate::{Error, Result};
 
 static UPDATE: Once = Once::new();
 
-/// Brings the package lists up to date, once in the life of the program.
+/// Runs `apt-get update`, once per process.
 pub fn update() {
     UPDATE.call_once(|| {
         println!("apt-get update");
         if let Err(error) = run(apt_get().args(["-qq", "update"])) {
-            println!("{error}"); // the lists that are here may do; if not, the next command says so
+            println!("{error}"); // the cached lists may suffice; if not, the next command fails
         }
     });
 }
@@ -39,7 +39,8 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
     .map(drop)
 }
 
-/// Suites run side by side, and apt fails if another instance has its locks.
+/// Takes a file lock that serializes the use of apt. Suites run in parallel, and apt fails if another
+/// instance holds its locks.
 pub fn take_turn() -> Result<File> {
     let path = cache_folder().join("apt-lock");
     let file = fs::create_dir_all(cache_folder()).and_then(|()| File::create(&path));
@@ -47,14 +48,14 @@ pub fn take_turn() -> Result<File> {
     locked.map_err(|source| Error::io(&path, source))
 }
 
-/// An `apt-get` that asks no questions.
+/// Returns a non-interactive `apt-get` command.
 pub fn apt_get() -> Command {
     let mut command = Command::new("apt-get");
     command.env("DEBIAN_FRONTEND", "noninteractive");
     command
 }
 
-/// `HOLDFAST_LAB_CACHE`, or a folder of the user's cache.
+/// Returns `HOLDFAST_LAB_CACHE`, or else `holdfast-lab` in the user's cache directory.
 pub fn cache_folder() -> PathBuf {
     let variable = |name| {
         std::env::var_os(name)

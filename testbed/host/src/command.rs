@@ -1,11 +1,11 @@
-//! Commands that run to their end, and the paths of programs.
+//! Runs commands to completion and locates executables.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::{Error, Result};
 
-/// Runs a command to its end and returns what it wrote to standard output.
+/// Runs a command to completion and returns its standard output.
 pub fn run(command: &mut Command) -> Result<String> {
     let line = describe(command);
     let output = command
@@ -27,7 +27,7 @@ pub fn run(command: &mut Command) -> Result<String> {
     })
 }
 
-/// A command line for people.
+/// Formats a command line for error messages.
 pub fn describe(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words
@@ -42,7 +42,8 @@ pub fn on_path(program: &str) -> bool {
     std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
-/// The file of this very program. A build may have put a newer one in its place, which the kernel then marks.
+/// Returns the path of the running executable, without the " (deleted)" that the kernel appends after a build
+/// has replaced the file.
 pub fn own_program() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
     let text = own.to_string_lossy();

@@ -27,7 +27,7 @@ pub fn build(command: &mut Command) -> io::Result<PathBuf> {
     executable(&text).ok_or_else(|| io::Error::other("cargo names no program"))
 }
 
-/// The `executable` in cargo's messages, one JSON object a line.
+/// Returns the last `executable` field in cargo's output, which has one JSON object per line.
 fn executable(messages: &str) -> Option<PathBuf> {
     messages
         .lines()

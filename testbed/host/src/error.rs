@@ -24,7 +24,7 @@ pub enum Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// An input or output error, with what was being read or written.
+    /// Creates an I/O error that names the file being read or written.
     pub fn io(what: impl AsRef<std::path::Path>, source: std::io::Error) -> Self {
         Self::Io {
             what: what.as_ref().display().to_string(),
@@ -32,7 +32,7 @@ impl Error {
         }
     }
 
-    /// An expectation that did not hold.
+    /// Creates an error for a failed expectation.
     pub fn unmet(what: impl Display) -> Self {
         Self::Unmet(what.to_string())
     }

@@ -1,4 +1,4 @@
-//! Loopback ports for tests that run side by side.
+//! Reserves loopback ports for tests that run in parallel.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -7,7 +7,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::sync::Mutex;
 
-/// Below the ports that the kernel gives to clients.
+/// Below the kernel's ephemeral port range.
 const PORTS: Range<u16> = 12_000..32_768;
 const PORT_ATTEMPTS: u32 = 100;
 

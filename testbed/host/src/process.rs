@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use crate::command::describe;
 use crate::{Error, Result};
 
-/// A slow machine under load gets this long for whatever it is waited for.
+/// The timeout of every wait, long enough for a slow machine under load.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A child process. Dropping it kills the process.
@@ -69,13 +69,13 @@ impl Process {
         Self::spawn(command).expect("started")
     }
 
-    /// SIGTERM, or another signal, and the code that it ends with.
+    /// Sends a signal, waits for the process to exit, and returns its exit code.
     pub fn stop(self, signal: Signal) -> Option<i32> {
         self.signal(signal).expect("signalled");
         self.end()
     }
 
-    /// The code that it ends with, of its own accord.
+    /// Waits for the process to exit, and returns its exit code.
     pub fn end(mut self) -> Option<i32> {
         self.wait(PATIENCE).expect("it ends").code()
     }
@@ -105,7 +105,7 @@ pub fn poll<T>(limit: Duration, mut check: impl FnMut() -> Option<T>) -> Option<
 fn is_frozen(pid: Pid) -> io::Result<bool> {
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(task?.path().join("stat"))?;
-        // The state follows the name, which stands in parentheses and may hold anything.
+        // The state follows the thread name, which is in parentheses and may contain any character.
         let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
         if !state.is_some_and(|rest| rest.starts_with('T')) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! How this program calls cargo, and where: so that nothing is built which was built before.
+//! Runs cargo with the environment, profile and target directory of the current build, to avoid rebuilds.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -8,11 +8,12 @@ use serde::de::DeserializeOwned;
 
 use crate::command::own_program;
 
-/// What `cargo run` tells the program that it runs about its package. Build scripts of some crates (`ring`) run again when
-/// these change, and with them all that depends on such a crate.
+/// Prefixes of the package variables that `cargo run` sets. The build scripts of some crates (`ring`) rerun
+/// when these variables change, which rebuilds every dependent crate.
 const OF_THE_CALLER: [&str; 3] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"];
 
-/// The cargo that runs this program, or the one on the path, with the surroundings that a person's call has.
+/// Returns a command for the cargo that started this process, or else the cargo on the path. Removes the
+/// package variables, so that the environment matches a call from the shell.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     std::env::vars_os()
@@ -23,7 +24,7 @@ pub fn cargo() -> Command {
     command
 }
 
-/// What `cargo metadata` says of the workspace and all that it builds on.
+/// Returns the parsed output of `cargo metadata` for the workspace and its dependencies.
 pub fn metadata<T: DeserializeOwned>(workspace: &Path) -> Result<T, String> {
     let mut command = cargo();
     command
@@ -42,7 +43,7 @@ fn is_of_the_caller(name: &OsStr) -> bool {
     OF_THE_CALLER.iter().any(|start| name.starts_with(start))
 }
 
-/// The folder of the workspace's `Cargo.toml`, from which this program was built.
+/// Returns the root directory of the workspace from which this executable was built.
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
@@ -50,18 +51,19 @@ pub fn workspace() -> &'static Path {
         .expect("this crate is two directories below the workspace")
 }
 
-/// The folder that holds those of the profiles, where other builds have theirs too.
+/// Returns cargo's target directory, the parent of the profile directories.
 pub fn target_folder() -> PathBuf {
     let folder = own_program().ancestors().nth(2).map(Path::to_path_buf);
     folder.unwrap_or_else(|| workspace().join("target"))
 }
 
-/// The profile in which this program was built, for whatever else it has cargo build.
+/// Returns the cargo profile of the running executable, so that further builds can use the same profile.
 pub fn own_profile() -> String {
     profile_of(&own_program()).to_owned()
 }
 
-/// The profile whose folder a program lies in: `target/quick/PROGRAM`, or `target/quick/deps/PROGRAM` for a test.
+/// Derives the profile from an executable's path: `target/quick/PROGRAM`, or `target/quick/deps/PROGRAM` for
+/// a test.
 fn profile_of(program: &Path) -> &str {
     let folders = program.ancestors().skip(1).filter_map(Path::file_name);
     match folders.filter_map(OsStr::to_str).find(|name| *name != "deps") {

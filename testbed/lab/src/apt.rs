@@ -1,4 +1,4 @@
-//! Debian packages: installed on the machine where a program is missing, or fetched to be unpacked elsewhere.
+//! Installs missing Debian packages, or downloads and unpacks them into the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
                 .current_dir(folder);
             run(&mut command)
         };
-        // A fresh machine has no lists, an old one has lists of files that are gone.
+        // The package lists may be missing or outdated.
         fetch().or_else(|_| {
             update();
             fetch()
@@ -37,8 +37,8 @@ pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
     packages.iter().map(file).collect()
 }
 
-/// The tree of some packages, unpacked below the cache as `name` and not installed: no service of the distribution's starts. Made
-/// if the cache lacks it.
+/// Returns the cache directory `name` with the unpacked packages, creating it if needed. The packages are not
+/// installed, so no service starts.
 pub fn unpacked(name: &str, packages: &[&str]) -> Result<PathBuf> {
     unpack(name, packages, || {
         download(&cache_folder().join("packages"), packages)
@@ -114,7 +114,7 @@ fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<Path
     }
     match fs::rename(&unfinished, &tree) {
         Ok(()) => Ok(tree),
-        // Somebody else was faster.
+        // Another process unpacked them first.
         Err(_) if tree.is_dir() => {
             let _ = fs::remove_dir_all(&unfinished);
             Ok(tree)

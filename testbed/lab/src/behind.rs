@@ -1,4 +1,4 @@
-//! The host behind the LNS: TCP services for the transfer tests.
+//! TCP source and sink on the core host behind the LNS, for the transfer tests.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddrV4, TcpListener, TcpStream};
@@ -11,11 +11,11 @@ use md5::{Digest, Md5};
 use super::process::POLL;
 use super::{BEHIND_ADDRESS, Lab};
 
-/// No transfer of the tests comes near this.
+/// Far longer than any transfer in the tests.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(120);
 const BLOCK: usize = 64 * 1024;
 
-/// A service that handles one connection and returns the MD5 sum of what went over it.
+/// A server that handles one connection and returns the MD5 sum of the transferred data.
 #[derive(Debug)]
 pub struct Transfer {
     pub port: u16,
@@ -23,7 +23,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Sends `length` octets of no particular pattern to whoever connects.
+    /// Sends `length` pseudo-random bytes to the first client.
     pub fn source(lab: &Lab, length: usize) -> Result<Self> {
         Self::serve(lab, move |mut stream| {
             let mut hash = Md5::new();
@@ -39,7 +39,7 @@ impl Transfer {
         })
     }
 
-    /// Takes what comes until the peer has no more.
+    /// Reads from the first client until end of stream.
     pub fn sink(lab: &Lab) -> Result<Self> {
         Self::serve(lab, |mut stream| {
             let mut hash = Md5::new();
@@ -74,7 +74,7 @@ impl Transfer {
         Ok(Self { port, thread })
     }
 
-    /// The MD5 sum of what this side sent or took, once the connection has ended.
+    /// Waits for the connection to end, and returns the MD5 sum of the data sent or received.
     pub fn checksum(self) -> Result<String> {
         let result = self
             .thread
@@ -97,7 +97,7 @@ fn accept(listener: &TcpListener) -> std::io::Result<TcpStream> {
     }
 }
 
-/// xorshift64: content that no repetition or reordering of segments leaves unchanged.
+/// Generates pseudo-random data, so that duplicated or reordered segments change the checksum.
 struct Numbers(u64);
 
 impl Numbers {

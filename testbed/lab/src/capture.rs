@@ -49,7 +49,7 @@ impl Capture {
         self.fields_with("ip.defragment:false", fields)
     }
 
-    /// The same with another preference of tshark.
+    /// Like [`Self::fields`], with a different tshark preference.
     pub fn fields_with(&self, preference: &str, fields: &[&str]) -> Result<String> {
         let mut tshark = Command::new("tshark");
         tshark

@@ -1,5 +1,5 @@
-//! What an interrupt must not leave behind: the processes that this program started, the folders that it made and the
-//! kernel's settings that it changed, and nothing else.
+//! Cleans up after an interrupt: kills the processes that the testbed started, removes its directories and
+//! restores the sysctls that it changed. Touches nothing else.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ static FOLDERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 static SETTINGS: Mutex<Vec<(PathBuf, String)>> = Mutex::new(Vec::new());
 
-/// A file below /proc/sys with another value until this is dropped, or an interrupt ends the program.
+/// A changed file under /proc/sys. The old value is restored on drop or on an interrupt.
 #[derive(Debug)]
 pub struct ChangedSetting(PathBuf);
 
@@ -43,13 +43,13 @@ impl Drop for ChangedSetting {
     fn drop(&mut self) {
         let mut settings = SETTINGS.lock().expect("nobody panics with it");
         for (path, before) in settings.extract_if(.., |(path, _)| *path == self.0) {
-            // There is nobody to tell.
+            // `drop` cannot report an error.
             let _ = std::fs::write(path, before);
         }
     }
 }
 
-/// A temporary folder that an interrupt removes too.
+/// Creates a temporary directory that is also removed on an interrupt.
 pub fn temporary_folder(prefix: &str) -> io::Result<TempDir> {
     let folder = tempfile::Builder::new().prefix(prefix).tempdir()?;
     FOLDERS
@@ -59,7 +59,7 @@ pub fn temporary_folder(prefix: &str) -> io::Result<TempDir> {
     Ok(folder)
 }
 
-/// The folder is to outlive us.
+/// Keeps a temporary directory after the testbed exits, and returns its path.
 pub fn keep_folder(folder: TempDir) -> PathBuf {
     let path = folder.keep();
     FOLDERS
@@ -69,12 +69,12 @@ pub fn keep_folder(folder: TempDir) -> PathBuf {
     path
 }
 
-/// From here on an interrupt ends this process too.
+/// Registers a process to be killed on an interrupt.
 pub fn register_process(pid: u32) {
     PROCESSES.lock().expect("nobody panics with it").push(pid);
 }
 
-/// The process has been waited for, or is to outlive us: its number is no longer ours.
+/// Unregisters a process that has been reaped or should outlive the testbed. Its PID may be reused.
 pub fn forget_process(pid: u32) {
     PROCESSES
         .lock()
@@ -82,17 +82,17 @@ pub fn forget_process(pid: u32) {
         .retain(|known| *known != pid);
 }
 
-/// Puts settings back, kills processes, removes folders: for the end of the program.
+/// Restores sysctls, kills processes and removes directories before the testbed exits.
 fn clean_up() {
     for (path, before) in SETTINGS.lock().expect("nobody panics with it").drain(..) {
-        // There is nobody left to tell, here and below.
+        // Errors are ignored here and below, because the process is exiting.
         let _ = std::fs::write(path, before);
     }
     for pid in PROCESSES.lock().expect("nobody panics with it").drain(..) {
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
     }
     for folder in FOLDERS.lock().expect("nobody panics with it").drain(..) {
-        // Those of scenarios that are over are gone already.
+        // The directories of finished scenarios no longer exist.
         let _ = std::fs::remove_dir_all(folder);
     }
 }
@@ -103,9 +103,10 @@ pub fn install_for_namespaces() -> io::Result<()> {
     install()
 }
 
-/// Ends this program and what it started on SIGINT, SIGTERM and SIGHUP.
+/// Installs handlers that clean up and exit on SIGINT, SIGTERM and SIGHUP.
 ///
-/// Handlers, not a blocked mask: processes that we start would inherit the mask and never hear a SIGTERM.
+/// Blocking the signals instead would not work: child processes would inherit the mask and never receive
+/// SIGTERM.
 pub fn install() -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -125,7 +126,7 @@ pub fn install() -> io::Result<()> {
                     _ = hangup.recv() => {}
                 }
             });
-            // After a hangup there may be nobody to tell.
+            // After SIGHUP, standard error may be closed.
             let _ = writeln!(io::stderr(), "\ninterrupted: removing namespaces and processes");
             process::kill_all_for_exit();
             namespace::remove_own();

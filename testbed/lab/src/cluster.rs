@@ -28,7 +28,7 @@ pub use router::{Program, Routers};
 pub use stage::{Setting, Stage};
 pub use verdict::{Spread, Summary, Verdict};
 
-/// Programs that the lab calls and the packages that bring them.
+/// Required programs and their Debian packages.
 pub const NEEDED: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("bird", "bird2"),

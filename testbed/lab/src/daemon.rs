@@ -1,4 +1,4 @@
-//! Starts, kills and restarts a node process on data of its own, and measures it from outside.
+//! Starts, signals and restarts a node process, and reads its log and memory use.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -20,7 +20,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Lines of the log that an error shows.
 const TAIL_LINES: usize = 20;
 
-/// Why a node could not be used.
+/// A failure to start or control a node.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -45,16 +45,16 @@ pub enum Error {
     Io(#[from] io::Error),
 }
 
-/// What a node occupies, octets.
+/// Memory use of a process, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Memory {
     pub rss: u64,
-    /// Shared pages counted by their share.
+    /// Proportional set size: shared pages are divided among their users.
     pub pss: u64,
 }
 
 impl Memory {
-    /// What a process occupies now.
+    /// Reads the current memory use of a process.
     pub fn of(pid: u32) -> io::Result<Self> {
         let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
         let field = |name: &str| {
@@ -71,7 +71,7 @@ impl Memory {
     }
 }
 
-/// One node: how to start it, and the process while it runs. Dropped, it is killed.
+/// A node's command line, and its process while it runs. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Daemon {
     /// The command line in front of `program`, such as `ip netns exec NAME`.
@@ -85,7 +85,8 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// A node that `program` becomes with `arguments`; it listens on `address`, and what it prints goes to `log`.
+    /// Describes a node that runs `program` with `arguments`, listens on `address` and writes its output to
+    /// `log`.
     pub fn new(program: &Path, arguments: Vec<String>, address: SocketAddr, log: PathBuf) -> Self {
         Self {
             launcher: Vec::new(),
@@ -106,7 +107,7 @@ impl Daemon {
         daemon
     }
 
-    /// From the next start on the process has this in its environment.
+    /// Sets an environment variable for the next start.
     pub fn set_environment(&mut self, name: &str, value: &str) {
         self.environment.push((name.into(), value.into()));
     }
@@ -128,7 +129,7 @@ impl Daemon {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // An interrupt typed at the terminal is for us: we end the node ourselves.
+            // Ctrl-C must reach only the testbed, which then stops the node.
             .process_group(0);
         let process = Process::spawn(&mut command)?;
         cleanup::register_process(process.child.id());
@@ -158,7 +159,7 @@ impl Daemon {
         })?
     }
 
-    /// `kill -9`, and waits until the process is gone. An error if it had ended of its own accord before.
+    /// Sends SIGKILL and waits for the exit. Fails if the process had already exited for another reason.
     pub fn kill(&mut self) -> Result<(), Error> {
         if let Some(status) = self.wait_end(Duration::ZERO)
             && status.signal() != Some(Signal::SIGKILL as i32)
@@ -169,23 +170,23 @@ impl Daemon {
         Ok(())
     }
 
-    /// SIGTERM, and waits until the process has ended.
+    /// Sends SIGTERM and waits for the exit.
     pub fn terminate(&mut self) -> Result<ExitStatus, Error> {
         self.running()?.signal(Signal::SIGTERM)?;
         self.wait_end(STOP_TIMEOUT).ok_or(Error::NotStopping)
     }
 
-    /// SIGSTOP, and waits until none of the process's threads runs any more.
+    /// Sends SIGSTOP and waits until all threads have stopped.
     pub fn freeze(&self) -> Result<(), Error> {
         Ok(self.running()?.freeze(STOP_TIMEOUT)?)
     }
 
-    /// SIGCONT: the process goes on after [`Self::freeze`].
+    /// Sends SIGCONT to resume the process after [`Self::freeze`].
     pub fn thaw(&self) -> Result<(), Error> {
         Ok(self.running()?.signal(Signal::SIGCONT)?)
     }
 
-    /// Waits for a process that someone else has killed.
+    /// Waits for a process that was killed externally. Returns whether it exited in time.
     pub fn wait_gone(&mut self, within: Duration) -> bool {
         self.process.is_none() || self.wait_end(within).is_some()
     }
@@ -217,7 +218,7 @@ impl Daemon {
         fs::read_to_string(&self.log)
     }
 
-    /// What the process occupies now.
+    /// Returns the current memory use of the process.
     pub fn memory(&self) -> io::Result<Memory> {
         let pid = self
             .pid()
@@ -258,12 +259,13 @@ impl Drop for Daemon {
     }
 }
 
-/// Whether some process has bound the UDP port of `address`, there or on all addresses, in the network namespace of the
-/// process `pid`; absent: in ours. While other sockets come and go the kernel's list can lack one that is there: ask again.
+/// Whether the UDP port of `address` is bound in the network namespace of the process `pid`, or in the
+/// current one for `None`. The kernel's list can miss a socket while others open and close, so callers must
+/// retry.
 fn is_bound(address: SocketAddr, pid: Option<u32>) -> bool {
     let table = if address.is_ipv4() { "udp" } else { "udp6" };
     let process = pid.map_or("self".into(), |pid| pid.to_string());
-    // Where the process is gone there is no list, which the caller finds out.
+    // The file is missing if the process has exited, which the caller detects.
     fs::read_to_string(format!("/proc/{process}/net/{table}"))
         .is_ok_and(|sockets| lists_port(&sockets, address.port()))
 }

@@ -1,6 +1,7 @@
-//! A fresh Debian 12 with systemd, for what is installed and run as a service.
+//! A fresh Debian 12 guest with systemd, for testing the package and its services.
 //!
-//! Its disk is made once and kept in the cache; each guest writes into a file of its own, which a reboot keeps.
+//! The disk image is built once and cached. Each guest writes to its own copy-on-write file, which survives a
+//! reboot.
 
 use std::fs::{self, File, Permissions};
 use std::io::Write;
@@ -15,16 +16,16 @@ use holdfast_host::{Error, Result};
 
 use super::image::{Image, SERVE, System, hash_of};
 
-/// What apt or systemd may take: on a busy machine a guest is ten times as slow as on a quiet one.
+/// Timeout for apt and systemd. A guest is ten times slower on a busy machine than on an idle one.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Besides what every Debian has: what a server has as a rule, and the lab needs.
+/// Packages in addition to the minimal system: those of a typical server, and those that the lab needs.
 const PACKAGES: &str = "systemd-sysv,adduser,bird2,iproute2,iputils-ping,kmod,procps,udev";
 const UNIT: &str = include_str!("../../realclient/serve.service");
 const SIZE: u64 = 2 << 30;
-/// The user-mode kernel does not keep the registers of AVX-512 (see `realclient/xstate.c`): no program may use them.
+/// Disables AVX-512, whose registers the user-mode kernel does not preserve (see `realclient/xstate.c`).
 const NO_AVX512: &str = "GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512VL,-AVX512BW,-AVX512CD,-AVX512DQ";
-/// Units that take time at each start and do nothing for a test.
+/// Units that slow down each boot and that no test needs.
 const LEFT_OUT: &[&str] = &[
     "apt-daily.timer",
     "apt-daily-upgrade.timer",
@@ -63,7 +64,7 @@ impl Debian {
         Ok(Self { disk })
     }
 
-    /// A system that keeps in `changes` what it writes.
+    /// Returns a bootable system that writes to the copy-on-write file `changes`.
     pub fn system(&self, changes: &Path) -> System {
         System {
             memory: "256M",

@@ -1,4 +1,4 @@
-//! A real DHCPv6 client in a guest, and what addresses the guest has.
+//! Runs a real DHCPv6 client in a guest, and reads the guest's IPv6 addresses.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -7,17 +7,17 @@ use holdfast_host::{Error, Result};
 
 use super::guest::Guest;
 
-/// A delegated prefix is put on eth0, in a /64 of it.
+/// dhcp6c configuration that assigns a /64 of the delegated prefix to eth0.
 const DHCP6C: &str = "interface ppp0 { send ia-pd 0; request domain-name-servers; script \"/share/dhcp6c.sh\"; };\n\
                       id-assoc pd 0 { prefix-interface eth0 { sla-id 1; sla-len 8; }; };\n";
 
-/// What the client calls with what it was told; a line for the host, see `realclient/init`.
+/// dhcp6c's hook script. It reports the DNS servers to the host over the serial line; see `realclient/init`.
 const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/dev/ttyS0\n";
 
 /// How long the client may take until its script has run.
 const TOLD_LIMIT: Duration = Duration::from_secs(20);
 
-/// The global address that an interface of the guest has by now, or soon.
+/// Waits for a global IPv6 address on a guest's interface and returns it.
 pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     let text = guest.check(&format!(
         "for i in $(seq 150); do\n\
@@ -43,14 +43,15 @@ pub fn start_dhcp6c(guest: &Guest) -> Result<()> {
         .map(drop)
 }
 
-/// The name servers that the client was told of, once it says so: it does last, when its addresses stand on their interfaces.
+/// Waits for the client's hook script and returns the DNS servers. The script runs after the addresses are
+/// configured.
 pub fn name_servers(guest: &Guest) -> Result<Vec<Ipv6Addr>> {
     guest
         .wait_for("the script of the DHCPv6 client", TOLD_LIMIT, 0, told)
         .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("dhcp6c.log"))))
 }
 
-/// Reads a line of the client's script.
+/// Parses an output line of the hook script.
 fn told(line: &str) -> Option<Vec<Ipv6Addr>> {
     let servers = line.strip_prefix("dhcp6 told")?;
     servers

@@ -1,4 +1,4 @@
-//! xl2tpd and pppd in a guest: configured, dialled, hung up, watched.
+//! Configures, dials, hangs up and monitors xl2tpd and pppd in a guest.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -13,7 +13,7 @@ use super::guest::Guest;
 pub const UP_LIMIT: Duration = Duration::from_secs(20);
 const HANG_UP_LIMIT: Duration = Duration::from_secs(15);
 
-/// How a client dials.
+/// The settings of xl2tpd and pppd.
 #[derive(Debug, Clone)]
 pub struct Dialup {
     pub lns: Ipv4Addr,
@@ -23,13 +23,13 @@ pub struct Dialup {
     pub secret: Option<String>,
     /// Whether xl2tpd challenges the LNS; it answers a challenge in any case.
     pub challenge: bool,
-    /// Octets; MRU and MTU of the client.
+    /// The client's MRU and MTU in bytes.
     pub mru: u16,
     /// xl2tpd's UDP port.
     pub port: u16,
-    /// Whether xl2tpd repeats a control message for minutes. Otherwise it gives up after 31 seconds.
+    /// Whether xl2tpd retransmits a control message for minutes. Otherwise it gives up after 31 seconds.
     pub is_patient: bool,
-    /// Further options of pppd, one a line.
+    /// Extra lines for pppd's options file.
     pub ppp_options: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ pub struct Interface {
 #[derive(Debug)]
 pub struct Client<'a> {
     pub guest: &'a Guest,
-    /// The journal's length at the last dialling: events before do not count.
+    /// The journal's length at the last dial. Earlier events are ignored.
     since: usize,
 }
 
@@ -112,7 +112,7 @@ impl<'a> Client<'a> {
         self.guest.check(&script).map(drop)
     }
 
-    /// Waits for the interface of the last dialling.
+    /// Waits until the interface of the last call is up.
     pub fn wait_up(&self) -> Result<Interface> {
         self.guest
             .wait_for("the client's PPP interface", UP_LIMIT, self.since, |line| {
@@ -121,7 +121,7 @@ impl<'a> Client<'a> {
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
 
-    /// As [`Self::wait_up`], of IPV6CP: the interface's name and the LNS's link-local address.
+    /// Like [`Self::wait_up`], for IPV6CP. Returns the interface name and the LNS's link-local address.
     pub fn wait_ipv6_up(&self) -> Result<(String, Ipv6Addr)> {
         self.guest
             .wait_for("the client's IPv6", UP_LIMIT, self.since, |line| {
@@ -132,7 +132,7 @@ impl<'a> Client<'a> {
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
 
-    /// Waits for the end of the interface of the last dialling.
+    /// Waits until the interface of the last call is down.
     pub fn wait_down(&self, limit: Duration) -> Result<()> {
         self.guest
             .wait_for("the client's interface going down", limit, self.since, |line| {
@@ -145,13 +145,13 @@ impl<'a> Client<'a> {
     pub fn hang_up(&self) -> Result<()> {
         self.guest.check("echo 'd holdfast' >/run/xl2tpd/control")?;
         self.wait_down(HANG_UP_LIMIT)?;
-        // pppd reports the interface before it has ended; the next dialling needs it gone.
+        // pppd reports the interface as down before it exits, and the next call needs it to have exited.
         self.guest
             .check("while pidof pppd >/dev/null; do sleep 0.05; done")
             .map(drop)
     }
 
-    /// Fails if the interface has gone down or come up anew since the last dialling brought it up.
+    /// Fails unless the interface came up exactly once since the last dial and stayed up.
     pub fn expect_undisturbed(&self) -> Result<()> {
         let events = self.guest.journal_since(self.since);
         let ppp: Vec<_> = events.iter().filter(|line| line.starts_with("ppp ")).collect();
@@ -168,12 +168,12 @@ impl<'a> Client<'a> {
         self.guest.read("pppd.log").matches(pattern).count()
     }
 
-    /// All Configure-Requests seen so far, in either direction: they tell a renegotiation.
+    /// Counts the Configure-Requests in both directions. An increase reveals a renegotiation.
     pub fn configure_requests(&self) -> usize {
         self.count_in_ppp_log(" ConfReq ")
     }
 
-    /// The index of an interface, which changes when it is made anew.
+    /// Returns the interface index, which changes if the interface is recreated.
     pub fn interface_index(&self, interface: &Interface) -> Result<u32> {
         let text = self
             .guest
@@ -183,7 +183,7 @@ impl<'a> Client<'a> {
             .map_err(|_| Error::unmet(format!("{text:?} is no interface index")))
     }
 
-    /// The ends of the client's logs, for the report of a failure.
+    /// Returns the last lines of the client's logs, for failure reports.
     pub fn logs(&self) -> String {
         let tail = |file: &str| {
             let text = self.guest.read(file);

@@ -1,7 +1,8 @@
-//! Debian 12's own kernel in an emulated machine, for what depends on the kernel.
+//! Runs kernel-dependent tests on Debian 12's kernel in QEMU.
 //!
-//! It runs one program as root and powers off when that has ended. It has no disk and no connection to the host's network: it sees only an
-//! initramfs with Debian's `sh` and `ip`, and optionally igb NICs that are cabled to each other. Only the emulator is installed on the host.
+//! The machine runs one program as root and then powers off. It has no disk and no connection to the host's
+//! network: only an initramfs with Debian's `sh` and `ip`, and optionally igb NICs that are cabled to each
+//! other. Only QEMU is installed on the host.
 
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,7 +17,7 @@ use holdfast_host::{Error, Result};
 use super::apt;
 use super::error::expect_that;
 
-/// Each depends on the newest kernel. The one for clouds is the same with fewer drivers, and lacks igb.
+/// Metapackages that depend on the newest kernel. The cloud kernel has fewer drivers and lacks igb.
 const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
 const FULL_KERNEL: &str = "linux-image-amd64";
 /// QEMU 10, because Debian 12's QEMU 7.2 has no igb. It uses the libraries that the older version installs.
@@ -37,7 +38,7 @@ const IGB_MODULES: &[&str] = &[
     "drivers/net/ethernet/intel/igb/igb",
 ];
 const VERSION: &str = "6.1.";
-/// What the program may call, and the libraries that all need.
+/// The tools that the program may call, and their libraries.
 const PACKAGES: &[&str] = &[
     "busybox-static",
     "dash",
@@ -77,11 +78,12 @@ const MODULES: &[&str] = &[
     "net/ipv4/netfilter/nft_fib_ipv4",
     "net/ipv6/netfilter/nft_fib_ipv6",
     "net/netfilter/nft_fib_inet",
-    // As systemd loads them.
+    // systemd loads these on a real host.
     "net/netfilter/x_tables",
     "net/ipv4/netfilter/ip_tables",
 ];
-/// Closing a serial line waits until all is sent, which going off does not. So the program has one of its own.
+/// The init script. The program gets its own serial line, because closing a line flushes its output and
+/// powering off does not.
 const INIT: &str = r#"#!/bin/sh
 export PATH=/sbin:/bin
 busybox mkdir -p /proc /sys /tmp /run /var/run
@@ -93,8 +95,8 @@ for module in /modules/*; do busybox insmod $module; done
 /program "$@" >/dev/ttyS1 2>&1
 busybox poweroff -f
 "#;
-/// With `panic=-1` and an emulator that does not start again, a kernel that panics ends too. Where the emulator has to wait for a processor, the
-/// kernel would find the timer broken.
+/// `panic=-1` with QEMU's `-no-reboot` makes a kernel panic end the machine. Without `no_timer_check`, the
+/// kernel would consider the timer broken when QEMU is short of CPU time.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check";
 
 /// The name changes with [`PACKAGES`], so that a cached tree never lacks a package.
@@ -104,7 +106,7 @@ fn root_name() -> String {
     format!("emulated-root-{:x}", hasher.finish())
 }
 
-/// A kernel and what a program needs beside it, unpacked.
+/// An unpacked kernel and root file system for QEMU.
 #[derive(Debug)]
 pub struct Machine {
     kernel: PathBuf,
@@ -211,7 +213,8 @@ impl Machine {
         })
     }
 
-    /// What runs `program` there, with its output as its own; `folder` has to be empty and to stay until it has ended.
+    /// Returns a QEMU command that runs `program` and prints its output. `folder` must be empty, and must
+    /// exist until the command ends.
     pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
         let initramfs = self.pack(program, folder)?;
         let mut plain = Command::new("qemu-system-x86_64");
@@ -232,7 +235,7 @@ impl Machine {
         Ok(command)
     }
 
-    /// Makes the initramfs: the kernel unpacks archives that stand one behind the other.
+    /// Builds the initramfs from concatenated cpio archives, which the kernel unpacks in order.
     fn pack(&self, program: &Path, folder: &Path) -> Result<PathBuf> {
         let own = folder.join("own");
         let init = own.join("init");

@@ -1,4 +1,4 @@
-//! What can go wrong in the lab.
+//! The lab's error type.
 
 use holdfast_host::{Error, Result};
 

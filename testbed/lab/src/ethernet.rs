@@ -18,7 +18,7 @@ pub type Mac = [u8; 6];
 
 pub const BROADCAST: Mac = [0xff; 6];
 
-/// IEEE's type for local experiments.
+/// IEEE's EtherType for local experiments.
 const TYPE: [u8; 2] = [0x88, 0xb5];
 
 /// Sends and receives the frames of one VLAN on an interface, or its untagged frames.
@@ -30,7 +30,8 @@ pub struct Port {
 
 impl Port {
     pub fn open(namespace: &Namespace, interface: &str, vlan: Option<u16>) -> Result<Self> {
-        // Passes a frame if the kernel has removed this tag from it, or none (linux/filter.h).
+        // Accept only frames from which the kernel has stripped this VLAN tag, or only untagged frames
+        // (linux/filter.h).
         let (offset, wanted) = vlan.map_or((48, 0), |vlan| (44, vlan.into()));
         let filter = [
             SockFilter::new(0x20, 0, 0, (libc::SKF_AD_OFF + offset).cast_unsigned()),
@@ -49,13 +50,13 @@ impl Port {
         Ok(Self { socket, vlan })
     }
 
-    /// Lets this many bytes wait to be received, whatever the host's limit is.
+    /// Sets the receive buffer size, overriding the host's limit.
     pub fn reserve(&self, bytes: usize) -> Result<()> {
         use nix::sys::socket::{setsockopt, sockopt};
         setsockopt(&self.socket, sockopt::RcvBufForce, &bytes).map_err(Error::unmet)
     }
 
-    /// Sends a frame, with the port's tag in front of its type. One that the kernel refuses is lost.
+    /// Sends a frame with the port's VLAN tag. Errors count as packet loss.
     pub fn send(&self, frame: &[u8]) {
         let _ = self.socket.send(
             &self
@@ -91,7 +92,8 @@ pub fn tagged(frame: &[u8], vlan: u16) -> Vec<u8> {
     [&frame[..12], &[0x81, 0x00], &vlan.to_be_bytes(), &frame[12..]].concat()
 }
 
-/// Joins two namespaces with a cable that has room for two tags, and sends nothing by itself.
+/// Connects two namespaces with a veth pair whose MTU allows two VLAN tags. It has no IPv6 addresses, so the
+/// kernel sends nothing on it.
 pub fn cable(one: &Namespace, other: &Namespace, name: &str, other_name: &str) -> Result<()> {
     let veth = Veth::create([(one, name), (other, other_name)], "mtu 1504")?;
     veth.set("addrgenmode none")?.set("up").map(drop)

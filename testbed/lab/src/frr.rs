@@ -1,6 +1,6 @@
-//! Debian's FRR as a router in a namespace: fetched and unpacked into the cache, not installed.
+//! Runs Debian's FRR as a router in a namespace. It is unpacked into the cache, not installed.
 //!
-//! It insists on a group of its own for who may talk to it. So each process gets a file of groups that nobody else sees.
+//! FRR requires the group `frrvty`, so each process gets a private `/etc/group`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::apt;
 use super::namespace::Namespace;
 use super::process::{POLL, ProcessGroup};
 
-/// The daemons, and what of their libraries a machine may lack.
+/// The daemons, and the libraries that the host may lack.
 const PACKAGES: &[&str] = &[
     "frr",
     "libc-ares2",
@@ -23,18 +23,18 @@ const PACKAGES: &[&str] = &[
     "libyang2",
 ];
 const GROUPS: &str = "root:x:0:\nfrrvty:x:1:root\n";
-/// Version 8.4 loses routes when links go and come unless the kernel's next hops are left alone.
+/// FRR 8.4 loses routes when links flap, unless kernel nexthop objects are disabled.
 const ZEBRA: &str = "no zebra nexthop kernel enable\n";
 const START_LIMIT: Duration = Duration::from_secs(10);
 
-/// What the daemons are told, each its own part.
+/// The configuration of bfdd and bgpd.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
     pub bfd: String,
     pub bgp: String,
 }
 
-/// Its daemons; killed when dropped, the one that has the routes last.
+/// The running FRR daemons. Dropping this kills them, zebra last.
 #[derive(Debug)]
 pub struct Frr {
     bgpd: ProcessGroup,
@@ -44,13 +44,13 @@ pub struct Frr {
 }
 
 impl Frr {
-    /// Starts it with its files in `folder`, which is made.
+    /// Starts the daemons with their files in `folder`, which is created.
     pub fn start(namespace: &Namespace, folder: &Path, configuration: &Configuration) -> Result<Self> {
         let tree = apt::unpacked("frr", PACKAGES)?;
         let io = |source| Error::io(folder, source);
         fs::create_dir_all(folder).map_err(io)?;
         fs::write(folder.join("group"), GROUPS).map_err(io)?;
-        // A dead one has left it.
+        // A killed zebra leaves its socket behind.
         let _ = fs::remove_file(socket(folder));
         let start = |daemon, text| spawn(namespace, &tree, folder, daemon, text);
         let mut zebra = start("zebra", ZEBRA)?;
@@ -63,7 +63,7 @@ impl Frr {
         })
     }
 
-    /// What BGP has printed, and whether it runs.
+    /// Returns bgpd's log, and its exit status if it has ended.
     pub fn log(&mut self) -> String {
         let printed = fs::read_to_string(self.folder.join("bgpd.log")).unwrap_or_default();
         match self.bgpd.status() {
@@ -73,7 +73,7 @@ impl Frr {
     }
 }
 
-/// Where the daemons meet.
+/// Returns the path of zebra's socket, to which the other daemons connect.
 fn socket(folder: &Path) -> PathBuf {
     folder.join("zebra.socket")
 }
@@ -96,7 +96,7 @@ fn spawn(
     ]
     .map(|libraries| tree.join(libraries).display().to_string())
     .join(":");
-    // `ip netns exec` has given the process mounts of its own.
+    // `ip netns exec` creates a private mount namespace, so the bind mount stays local.
     let mut command = namespace.command("sh");
     command
         .args(["-c", r#"mount --bind "$0" /etc/group && exec "$@""#])

@@ -1,4 +1,4 @@
-//! One guest: a user-mode-linux kernel on a tap, told what to do over its serial line (see `realclient/init`).
+//! A user-mode Linux guest on a TAP device, controlled over its serial line (see `realclient/init`).
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -18,7 +18,7 @@ use super::image::{Image, System};
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 
-/// What a command in the guest left.
+/// The exit status and output of a command in the guest.
 #[derive(Debug, Clone)]
 pub struct Output {
     pub status: i32,
@@ -46,7 +46,8 @@ pub struct Guest {
 }
 
 impl Guest {
-    /// Boots `system`; `folder` becomes its own and holds `console.log` and `share`, which the guest sees as `/share`.
+    /// Boots `system`. `folder` receives `console.log` and the directory `share`, which the guest mounts as
+    /// `/share`.
     pub fn boot(
         image: &Image,
         system: &System,
@@ -75,7 +76,8 @@ impl Guest {
         command.arg(format!(
             "vec0:transport=tap,ifname={tap},depth=128,gro=1,mtu={ACCESS_MTU},mac=02:00:0a:47:00:{host:02x}"
         ));
-        // The console is standard output, the serial line standard input: a socket, so it goes both ways.
+        // The console is standard output. The serial line is standard input, which is a socket and so works
+        // in both directions.
         command.args(["con=null", "con0=null,fd:1", "ssl=null", "ssl0=fd:0"]);
         command.arg(format!("share={}", share.display()));
         command
@@ -113,18 +115,18 @@ impl Guest {
         Ok(guest)
     }
 
-    /// A text file of the shared folder, empty if there is none yet.
+    /// Reads a text file from the shared directory. Returns an empty string if it does not exist.
     pub fn read(&self, file: &str) -> String {
         String::from_utf8_lossy(&fs::read(self.share.join(file)).unwrap_or_default()).into_owned()
     }
 
-    /// Writes a text file into the shared folder.
+    /// Writes a text file into the shared directory.
     pub fn write(&self, file: &str, text: &str) -> Result<()> {
         let path = self.share.join(file);
         fs::write(&path, text).map_err(|source| Error::io(&path, source))
     }
 
-    /// Copies a file into the shared folder.
+    /// Copies a file into the shared directory.
     pub fn put(&self, file: &Path) -> Result<()> {
         let to = self.share.join(file.file_name().unwrap_or_default());
         fs::copy(file, &to)
@@ -197,7 +199,7 @@ impl Guest {
             .to_vec()
     }
 
-    /// Waits until a line after the first `from` gives a value.
+    /// Waits for a line of serial output, from index `from` on, for which `pick` returns a value.
     pub fn wait_for<T>(
         &self,
         what: &str,
@@ -208,7 +210,7 @@ impl Guest {
         self.journal.wait_for(what, limit, from, pick)
     }
 
-    /// Takes another's address, who must be gone.
+    /// Takes over the address of another guest, which must have stopped.
     pub fn take_address(&mut self, address: Ipv4Addr) -> Result<()> {
         self.check(&format!(
             "ip addr flush dev eth0; ip addr add {address}/24 dev eth0"
@@ -217,13 +219,13 @@ impl Guest {
         Ok(())
     }
 
-    /// Has a whole system go down in good order, and waits until it is off.
+    /// Shuts a systemd guest down cleanly and waits until it is off.
     pub fn power_off(&mut self, limit: Duration) -> Result<()> {
         self.start("systemctl poweroff")?;
         self.machine.wait(limit).map(drop)
     }
 
-    /// Cuts the power: the machine is gone without a word to anybody.
+    /// Kills the guest without any shutdown.
     pub fn cut_power(&mut self) {
         self.machine.kill();
     }
@@ -236,7 +238,8 @@ impl Drop for Guest {
     }
 }
 
-/// Where the guest's memory lives: a file system in memory that allows executable mappings, or the guest's folder.
+/// Returns the directory that backs the guest's memory: `/dev/shm` if it allows executable mappings, or else
+/// `folder`.
 fn memory_folder(folder: &Path) -> PathBuf {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let fields = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();

@@ -1,4 +1,4 @@
-//! Helm 3 and 4 and kubectl. Debian has none that is recent; conda-forge builds them.
+//! Downloads Helm 3, Helm 4 and kubectl from conda-forge, because Debian has no recent versions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use holdfast_host::apt::{cache_folder, install_missing};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-/// What is installed together, under which name, and the programs that are taken from there under which names.
+/// The conda environments to install: name, packages, and the programs to take from each.
 const SETS: [(&str, &[&str], Programs); 2] = [
     (
         "current",
@@ -18,10 +18,10 @@ const SETS: [(&str, &[&str], Programs); 2] = [
     ("earlier", &["kubernetes-helm ==3.19.0"], &[("helm", "helm3")]),
 ];
 
-/// A program's own name, and the one by which it is known here.
+/// Pairs of a program's original name and its name in the cache.
 type Programs = &'static [(&'static str, &'static str)];
 
-/// What installs packages of conda-forge, as a Python module of its makers: users need not have one of its programs.
+/// The official Python module for installing conda packages, so that users need no conda program.
 const INSTALLER: &str = "py-rattler==0.28.0";
 
 const INSTALL: &str = "
@@ -37,10 +37,11 @@ async def main(folder, *packages):
 asyncio.run(main(*sys.argv[1:]))
 ";
 
-/// Of the manifests' schemas, for `kubernetes-validate`.
+/// Validates manifests against the Kubernetes schemas.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
 
-/// The folder with `helm`, `helm3`, `kubectl` and `kubernetes-validate`; fetched if the cache lacks it.
+/// Returns the directory with `helm`, `helm3`, `kubectl` and `kubernetes-validate`, downloading them if
+/// needed.
 pub fn programs() -> Result<PathBuf> {
     let folder = cache_folder().join("helm-4.2.0-3.19.0");
     if folder.is_dir() {

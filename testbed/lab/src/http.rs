@@ -1,4 +1,4 @@
-//! A page, as a probe fetches it.
+//! A minimal HTTP GET client for health checks and metrics.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Status and text.
+/// Fetches a page and returns its status code and body.
 pub fn get(address: SocketAddr, page: &str) -> std::io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(PATIENCE))?;

@@ -1,7 +1,7 @@
-//! What a guest boots: Debian's user-mode-linux kernel and a root tree with pppd and xl2tpd.
+//! Builds the guest image: Debian's user-mode-linux kernel and a root file system with pppd and xl2tpd.
 //!
-//! Nothing is installed on the machine: packages are fetched, unpacked into a cache folder and used from there. The
-//! finished image is named by a hash of its recipe, so a changed recipe makes a new one.
+//! Nothing is installed on the host: packages are downloaded and unpacked into a cache directory. The image's
+//! name contains a hash of its inputs, so changing an input builds a new image.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -17,8 +17,8 @@ use md5::{Digest, Md5};
 
 use super::apt;
 
-/// The packages of the root tree: the programs, then the libraries they load. A missing one is found by
-/// [`check_libraries`].
+/// Packages of the root file system: first the programs, then their libraries. [`check_libraries`] detects a
+/// missing library.
 const ROOT_PACKAGES: &[&str] = &[
     "busybox-static",
     "dash",
@@ -45,7 +45,8 @@ const ROOT_PACKAGES: &[&str] = &[
     "libunistring2",
     "libzstd1",
 ];
-/// What the image for IPsec has in addition: strongSwan, iproute2, and the libraries that they and Holdfast load.
+/// Additional packages of the IPsec image: strongSwan, iproute2, and the libraries that they and Holdfast
+/// load.
 const IPSEC_PACKAGES: &[&str] = &[
     "iproute2",
     "libstrongswan",
@@ -100,7 +101,7 @@ const LIBRESWAN_PACKAGES: &[&str] = &[
     "libunbound8",
 ];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
-/// The programs the tests call; all must find their libraries in the tree.
+/// Programs that the tests run. The root file system must contain all their libraries.
 const PROGRAMS: &[&str] = &[
     "/usr/sbin/pppd",
     "/usr/sbin/xl2tpd",
@@ -108,7 +109,7 @@ const PROGRAMS: &[&str] = &[
     "/usr/bin/ping",
     "/usr/bin/dash",
 ];
-/// Unpacked, these would only take room.
+/// Paths that are not unpacked, to save disk space.
 const LEFT_OUT: &[&str] = &[
     "./usr/share/doc",
     "./usr/share/man",
@@ -116,7 +117,7 @@ const LEFT_OUT: &[&str] = &[
     "./usr/lib/systemd",
 ];
 
-/// Files of our own that go into the tree, with their places.
+/// Testbed scripts to install in the root file system, as (path, contents).
 const OWN_FILES: &[(&str, &str)] = &[
     ("init", include_str!("../../realclient/init")),
     ("serve", SERVE),
@@ -124,34 +125,35 @@ const OWN_FILES: &[(&str, &str)] = &[
     ("etc/ppp/ip-down", include_str!("../../realclient/ip-down")),
     ("etc/ppp/ipv6-up", include_str!("../../realclient/ipv6-up")),
 ];
-/// What runs the host's commands in every guest.
+/// Script that runs in every guest and executes the host's commands.
 pub const SERVE: &str = include_str!("../../realclient/serve");
 const XSTATE_SOURCE: &str = include_str!("../../realclient/xstate.c");
 
-/// What a guest is.
+/// Boot settings of a guest.
 #[derive(Debug, Clone)]
 pub struct System {
-    /// As the kernel takes it.
+    /// Memory size in the kernel's command line syntax, such as `96M`.
     pub memory: &'static str,
-    /// Of the kernel: where its root is, and what runs first.
+    /// Kernel arguments that select the root file system and the init program.
     pub arguments: Vec<String>,
-    /// How long it may take to start, and for a command, on a busy machine.
+    /// Timeout for booting and for each command. Allows for a busy host.
     pub patience: Duration,
 }
 
-/// A finished image.
+/// A built guest image in the cache.
 #[derive(Debug, Clone)]
 pub struct Image {
     folder: PathBuf,
 }
 
 impl Image {
-    /// Returns the image of this recipe, making it first if the cache lacks it (seconds, and a 45 MB download).
+    /// Returns the client image. Builds it first if it is not cached, which takes seconds and downloads 45
+    /// MB.
     pub fn prepare() -> Result<Self> {
         Self::prepare_with("image", &[])
     }
 
-    /// The same with strongSwan and Libreswan, and with iproute2's `ip` instead of busybox's.
+    /// Returns an image that also has strongSwan, Libreswan, and iproute2's `ip` instead of busybox's.
     pub fn prepare_for_ipsec() -> Result<Self> {
         Self::prepare_with("ipsec", &[IPSEC_PACKAGES, LIBRESWAN_PACKAGES].concat())
     }
@@ -172,31 +174,31 @@ impl Image {
         Ok(Self { folder })
     }
 
-    /// The kernel, an ordinary program.
+    /// Returns the path of the kernel, which is an ordinary executable.
     pub fn kernel(&self) -> PathBuf {
         self.folder.join("linux")
     }
 
-    /// The library to preload into the kernel.
+    /// Returns the path of the library to preload into the kernel.
     pub fn xstate(&self) -> PathBuf {
         self.folder.join("xstate.so")
     }
 
-    /// The root tree of a client.
+    /// Returns the path of the clients' root file system.
     pub fn root(&self) -> PathBuf {
         self.folder.join("root")
     }
 
-    /// Folders of the kernel's modules, one a version.
+    /// Returns the kernel module directory, which has one subdirectory per kernel version.
     pub fn modules(&self) -> PathBuf {
         self.root().join("usr/lib/modules")
     }
 
-    /// A client: its root tree is shared by all of them, and read-only.
+    /// Returns the boot settings of a client. All clients share one read-only root file system.
     pub fn client(&self) -> System {
         System {
             memory: "96M",
-            // It starts in two seconds.
+            // Booting normally takes two seconds.
             patience: Duration::from_secs(60),
             arguments: vec![
                 "rootfstype=hostfs".into(),
@@ -213,7 +215,7 @@ fn recipe_hash() -> String {
     hash_of([include_str!("image.rs"), XSTATE_SOURCE].into_iter().chain(own))
 }
 
-/// Names an image by all that it is made from.
+/// Hashes all inputs of an image, for use in the image's name.
 pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
     let mut hash = Md5::new();
     recipe.for_each(|text| hash.update(text));
@@ -224,7 +226,7 @@ pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
         .collect()
 }
 
-/// Makes an image in `folder`.
+/// Builds an image in `folder`.
 fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
     println!(
         "making the image of the real clients in {}",
@@ -286,7 +288,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
     }
 }
 
-/// Links busybox under each of its names that no real program has.
+/// Creates a symlink to busybox for each applet that no unpacked program provides.
 fn fill_in_busybox(root: &Path) -> Result<()> {
     let shell = root.join("usr/bin/sh");
     let _ = fs::remove_file(&shell);
@@ -302,7 +304,7 @@ fn fill_in_busybox(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Lets the tree's own loader list what each program loads.
+/// Checks with the image's dynamic loader that each program finds its libraries.
 fn check_libraries(root: &Path) -> Result<()> {
     for program in PROGRAMS {
         run(Command::new("chroot")
@@ -312,7 +314,7 @@ fn check_libraries(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Puts the kernel beside the tree and its modules into it.
+/// Places the kernel next to the root file system, and its modules inside it.
 fn add_kernel(packages: &Path, folder: &Path, root: &Path) -> Result<()> {
     let unpacked = folder.join("kernel");
     fs::create_dir_all(&unpacked).map_err(|source| Error::io(&unpacked, source))?;

@@ -1,8 +1,8 @@
-//! l2tpns, the LNS that others run: Debian's package, fetched and unpacked, never installed.
+//! Runs l2tpns, a third-party LNS, from Debian's package, which is unpacked but not installed.
 //!
-//! It reads its configuration from /etc/l2tpns, which a mount namespace of its own puts in place; on its end it sends SIGTERM
-//! to its whole process group, which is therefore one of its own; alone in its cluster it is mute until it has declared
-//! itself the master.
+//! l2tpns reads /etc/l2tpns, so it gets its own mount namespace. It sends SIGTERM to its whole process group
+//! on exit, so it gets its own process group. Even without cluster peers, it does not respond until it has
+//! declared itself master.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use super::process::{POLL, ProcessGroup};
 use crate::cleanup;
 
 const PACKAGES: [&str; 2] = ["l2tpns", "libcli1.10"];
-/// The shortest timers give 1.5 s.
+/// Startup takes 1.5 s with the shortest timers.
 const START_LIMIT: Duration = Duration::from_secs(20);
 const MASTER: &str = "I am declaring myself the master!";
 
@@ -30,7 +30,8 @@ pub struct L2tpns {
 }
 
 impl L2tpns {
-    /// Starts it in a namespace with a `startup-config` and an `ip_pool`, and waits until it answers LACs. `launcher` is put in front of the program.
+    /// Starts l2tpns in a namespace with the given `startup-config` and `ip_pool` files, and waits until it
+    /// responds to LACs. `launcher` is prepended to the command line.
     pub fn start(
         namespace: &Namespace,
         startup_config: &str,
@@ -56,12 +57,12 @@ impl L2tpns {
         self.process.pid().as_raw().cast_unsigned()
     }
 
-    /// The folder with its configuration.
+    /// Returns the configuration directory.
     pub fn configuration(&self) -> PathBuf {
         self.folder.path().join("etc/l2tpns")
     }
 
-    /// What it has printed.
+    /// Returns the output of l2tpns so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
@@ -84,7 +85,7 @@ impl L2tpns {
     }
 }
 
-/// The version of the package.
+/// Returns the version of the l2tpns package.
 pub fn version() -> Result<String> {
     let packages = apt::download(
         &holdfast_host::apt::cache_folder().join("packages"),
@@ -97,7 +98,7 @@ pub fn version() -> Result<String> {
     .map(|text| text.trim().to_owned())
 }
 
-/// Writes what is to be its /etc.
+/// Writes the directory that is mounted as /etc for l2tpns.
 fn configure(folder: &Path, startup_config: &str, ip_pool: &str) -> std::io::Result<()> {
     let etc = folder.join("etc/l2tpns");
     fs::create_dir_all(&etc)?;
@@ -106,7 +107,8 @@ fn configure(folder: &Path, startup_config: &str, ip_pool: &str) -> std::io::Res
     fs::write(etc.join("startup-config"), startup_config)
 }
 
-/// `ip netns exec` gives it a mount namespace of its own, so that /etc is ours for it alone.
+/// Builds the l2tpns command. `ip netns exec` creates a mount namespace, so the bind mount on /etc affects
+/// only l2tpns.
 fn command(namespace: &Namespace, tree: &Path, folder: &Path, launcher: &[&str]) -> Command {
     let mut command = namespace.command("sh");
     let script = r#"mount --bind "$1" /etc && export LD_LIBRARY_PATH="$2" && shift 2 && exec "$@""#;

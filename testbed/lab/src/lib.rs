@@ -1,6 +1,6 @@
-//! A laboratory of network namespaces on this machine, with real clients in it.
+//! A lab of network namespaces on the local machine, with real L2TP clients.
 //!
-//! A [`Lab`] is one access network, one LNS and one host behind the LNS:
+//! A [`Lab`] has one access network, one LNS and one core host behind the LNS:
 //!
 //! ```text
 //!   guest        guest                namespace "lns"                   namespace "behind"
@@ -9,9 +9,9 @@
 //!      +-- tap -----+-- tap --------+   Holdfast, its TUN
 //! ```
 //!
-//! The interfaces are made inside the namespaces, so nothing here touches the machine's own network. Namespaces and
-//! processes go when their owner is dropped or the program gets SIGINT, SIGTERM or SIGHUP ([`cleanup`]); what a killed run
-//! left is removed by the next one.
+//! All interfaces are created inside the namespaces, so the host's own network is untouched. Namespaces and
+//! processes are removed on drop, or on SIGINT, SIGTERM or SIGHUP ([`cleanup`]). The next run removes the
+//! leftovers of a killed run.
 
 pub mod apt;
 pub mod behind;
@@ -59,15 +59,15 @@ use namespace::Namespace;
 
 /// The LNS's address on the access network.
 pub const LNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 1);
-/// Its address on the side of the core.
+/// The LNS's address on the core network.
 pub const LNS_CORE_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 /// The address of the host behind the LNS.
 pub const BEHIND_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
-/// The same of IPv6.
+/// The IPv6 address of the host behind the LNS.
 pub const BEHIND_ADDRESS6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xff, 0, 0, 0, 0, 2);
-/// Octets. The access network carries a subscriber's full packet and L2TP around it without outer fragments.
+/// Large enough for a subscriber's full-size packet plus the L2TP headers, without outer fragmentation.
 pub const ACCESS_MTU: u16 = 1600;
-/// Where the guests' addresses on the access network begin.
+/// Last octet of the first guest's address.
 const FIRST_GUEST: u8 = 2;
 
 /// One access network with an LNS and a host behind it.
@@ -107,7 +107,7 @@ impl Lab {
         })
     }
 
-    /// Where the lab keeps configurations, logs and the guests' shared folders until it is dropped.
+    /// Returns the directory for configurations, logs and the guests' shared files. It is removed on drop.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -117,7 +117,7 @@ impl Lab {
         self.boot_system(&self.image.client())
     }
 
-    /// The same of another system than a client.
+    /// Like [`Self::boot_guest`], for a system other than the client image.
     pub fn boot_system(&self, system: &System) -> Result<Guest> {
         let number = self.guests.fetch_add(1, Ordering::Relaxed);
         self.lns.ip(&format!("tuntap add tap{number} mode tap"))?;
@@ -140,7 +140,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // What is left behind in the temporary folder is removed by the next run.
+        // The next run removes any leftovers.
         let _ = fs::remove_dir_all(&self.directory);
     }
 }

@@ -1,6 +1,7 @@
-//! Network namespaces, made and entered by name with iproute2.
+//! Creates, enters and removes named network namespaces with iproute2.
 //!
-//! A name is `hf-PID-SERIAL-ROLE`: unique in the machine, and it tells whose it is once that process is gone.
+//! Names have the form `hf-PID-SERIAL-ROLE`. They are unique on the host, and the PID identifies leftovers of
+//! a process that has exited.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,24 +14,24 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Where iproute2 keeps the names.
+/// iproute2's directory of named namespaces.
 const FOLDER: &str = "/run/netns";
-/// How every name of ours begins.
+/// Prefix of all namespace names that the testbed creates.
 pub const PREFIX: &str = "hf-";
 
-/// What the name of each build of this program has in common; the kernel cuts names at 15 octets.
+/// Substring of the process name of every testbed build. The kernel truncates process names to 15 bytes.
 const PROGRAM: &str = "testb";
 
 static SERIAL: AtomicU32 = AtomicU32::new(0);
 
-/// A network namespace; dropping it kills what runs in it and removes it with its interfaces.
+/// A network namespace. Dropping it kills its processes and removes it with its interfaces.
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
 }
 
 impl Namespace {
-    /// Makes a namespace with its loopback up.
+    /// Creates a namespace and brings up its loopback interface.
     pub fn create(role: &str) -> Result<Self> {
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{serial}-{role}", std::process::id());
@@ -44,14 +45,15 @@ impl Namespace {
         &self.name
     }
 
-    /// Runs `ip` inside; `arguments` are separated by blanks.
+    /// Runs `ip` in the namespace. `arguments` is split at whitespace.
     pub fn ip(&self, arguments: &str) -> Result<String> {
         run(Command::new("ip")
             .args(["-n", &self.name])
             .args(arguments.split_whitespace()))
     }
 
-    /// A command that will run inside. Its process replaces that of `ip`, so the child's id is the program's.
+    /// Returns a command that runs in the namespace. `ip` execs the program, so the child's PID is the
+    /// program's PID.
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(program.as_ref());
@@ -68,7 +70,8 @@ impl Namespace {
         [self.launcher(), ["taskset", "-c", cores].map(String::from).into()].concat()
     }
 
-    /// Runs a closure on a thread inside. A socket opened there stays inside wherever it is used.
+    /// Runs a closure on a thread in the namespace. Sockets that the closure opens stay in the namespace,
+    /// whichever thread uses them.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         let path = Path::new(FOLDER).join(&self.name);
         let handle = File::open(&path).map_err(|source| Error::io(&path, source))?;
@@ -90,7 +93,8 @@ impl Drop for Namespace {
     }
 }
 
-/// Kills what runs in a namespace and removes it. Failure is left to the next run.
+/// Kills the processes of a namespace and removes it. Errors are ignored, because the next run removes
+/// leftovers.
 fn remove(name: &str) {
     let own = std::process::id() as i32;
     let pids = run(Command::new("ip").args(["netns", "pids", name])).unwrap_or_default();
@@ -104,12 +108,12 @@ fn remove(name: &str) {
     let _ = run(Command::new("ip").args(["netns", "del", name]));
 }
 
-/// Removes the namespaces of this process, and its folders, which have the same names.
+/// Removes the namespaces of this process and its temporary directories, which use the same naming scheme.
 pub fn remove_own() {
     remove_where(|owner| owner == std::process::id());
 }
 
-/// Removes what belongs to processes that are gone.
+/// Removes the namespaces and directories of testbed processes that have exited.
 pub fn remove_leftovers() {
     remove_where(|owner| !is_testbed(owner));
 }
@@ -128,7 +132,7 @@ fn remove_where(doomed: impl Fn(u32) -> bool) {
     }
 }
 
-/// The entries of a folder that have our form of name, each with the process id in it.
+/// Lists the directory entries that follow the testbed's naming scheme, each with its owner's PID.
 fn names_in(folder: &Path) -> Vec<(String, u32)> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
@@ -141,13 +145,13 @@ fn names_in(folder: &Path) -> Vec<(String, u32)> {
         .collect()
 }
 
-/// The process id in a name of ours.
+/// Extracts the PID from a name of the form `hf-PID-...`.
 fn owner_of(name: &str) -> Option<u32> {
     name.strip_prefix(PREFIX)?.split('-').next()?.parse().ok()
 }
 
-/// Whether a process is (still) this program rather than another one that got its number, or a dead one not yet reaped.
-/// Several builds of it may run beside each other under different names.
+/// Returns whether `pid` is a live testbed process, and not a zombie or another program that has reused the
+/// PID. Several testbed builds may run concurrently under different names.
 pub(super) fn is_testbed(pid: u32) -> bool {
     let alive = fs::read_link(format!("/proc/{pid}/exe")).is_ok();
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();

@@ -1,21 +1,23 @@
-//! A Holdfast that stands alone in the core and takes the sessions that the ones under test pass on.
+//! Configures the next LNS for tunnel switching tests: a standalone Holdfast in the core that terminates the
+//! switched sessions.
 
 use std::net::Ipv4Addr;
 
 use crate::namespace::Namespace;
 use crate::node_config::Settings;
 
-/// Shared by both sides.
+/// Tunnel secret between the nodes under test and the next LNS.
 pub const SECRET: &str = "between two LNSs";
 
-/// What those who pass all sessions on to `address` say of it.
+/// Returns the `[[forward]]` section that switches all sessions to `address`.
 pub fn sections(address: Ipv4Addr) -> String {
     format!(
         "[[forward]]\nname = \"next\"\nlacs = [\"any\"]\nendpoints = [\"{address}\"]\nsecret = \"{SECRET}\"\n"
     )
 }
 
-/// Its own. Its subscribers may reach `host`, an address of its namespace; they cannot reach `address`, to which tunnels lead.
+/// Returns the settings of the next LNS. Its subscribers may reach `host`, an address in its namespace, but
+/// not the tunnel endpoint `address`.
 pub fn settings(core: &Namespace, address: Ipv4Addr, host: Ipv4Addr) -> Settings {
     Settings {
         shards: 1,

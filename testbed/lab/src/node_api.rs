@@ -1,4 +1,4 @@
-//! A node's own view of itself, through the operator's socket.
+//! Queries a node, and injects faults, through its control socket.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,7 +8,7 @@ use holdfast_common::api::{
 };
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// Asks `request`; the replies.
+/// Sends `request` and returns all replies.
 pub fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
     let mut replies = Vec::new();
     Client::connect(socket)?.request::<ClientError>(request, |reply| {
@@ -18,7 +18,7 @@ pub fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
     Ok(replies)
 }
 
-/// The whole report, counters included.
+/// Returns the node's status, including counters.
 pub fn status(socket: &Path) -> Result<StatusReport, ClientError> {
     let replies = ask(socket, Request::Status { counters: true })?;
     let report = replies.into_iter().find_map(|reply| match reply {
@@ -28,7 +28,6 @@ pub fn status(socket: &Path) -> Result<StatusReport, ClientError> {
     Ok(report.unwrap_or_default())
 }
 
-/// Every tunnel.
 pub fn tunnels(socket: &Path) -> Result<Vec<TunnelInfo>, ClientError> {
     let replies = ask(socket, Request::Tunnels)?;
     let tunnels = replies.into_iter().filter_map(|reply| match reply {
@@ -38,7 +37,6 @@ pub fn tunnels(socket: &Path) -> Result<Vec<TunnelInfo>, ClientError> {
     Ok(tunnels.collect())
 }
 
-/// Every session.
 pub fn sessions(socket: &Path) -> Result<Vec<SessionInfo>, ClientError> {
     let replies = ask(socket, Request::Sessions { user: None })?;
     let sessions = replies.into_iter().filter_map(|reply| match reply {
@@ -48,17 +46,17 @@ pub fn sessions(socket: &Path) -> Result<Vec<SessionInfo>, ClientError> {
     Ok(sessions.collect())
 }
 
-/// Makes something go wrong inside the node.
+/// Injects a fault into the node.
 pub fn inject(socket: &Path, fault: Fault) -> Result<(), ClientError> {
     ask(socket, Request::Inject { fault }).map(drop)
 }
 
-/// The tunnel as a target.
+/// Returns a fault that makes a tunnel's actor panic.
 pub fn tunnel_target(tunnel: u16) -> Fault {
     Fault::ActorPanic(Target::Tunnel(tunnel_id(tunnel)))
 }
 
-/// The session as a target.
+/// Returns a fault that makes a session's actor panic.
 pub fn session_target(session: &SessionInfo) -> Fault {
     let id = SessionId::new(session.session_id).expect("a session's id is not zero");
     Fault::ActorPanic(Target::Session(tunnel_id(session.tunnel_id), id))
@@ -68,7 +66,7 @@ fn tunnel_id(tunnel: u16) -> TunnelId {
     TunnelId::new(tunnel).expect("a tunnel's id is not zero")
 }
 
-/// What went amiss or was bounded, by its name: counters of that kind and limits that were reached, those above zero.
+/// Returns the non-zero error counters and limit hits, by name.
 pub fn troubles(status: &StatusReport) -> BTreeMap<String, u64> {
     const KINDS: [&str; 7] = [
         "dropped",

@@ -1,4 +1,4 @@
-//! A configuration for nodes under test: loopback, one user, a wide pool, limits out of the way.
+//! Generates the configuration of a node under test: loopback, one user, a large pool and very high limits.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -18,41 +18,41 @@ use crate::error::expect_that;
 /// Name and password of the one user.
 pub const USER: &str = "bench";
 
-/// A node on its own port, data and socket below one folder.
+/// A node with its own port, and a temporary directory for its data and control socket.
 #[derive(Debug)]
 pub struct NodeUnderTest {
     pub daemon: Daemon,
     /// The binary for operator commands.
     pub program: PathBuf,
-    /// Its data, log and configuration; removed in the end.
+    /// Holds the data, log and configuration. Removed on drop.
     folder: tempfile::TempDir,
     data_dir: PathBuf,
 }
 
-/// What a node under test may have otherwise than the others.
+/// Node settings that vary between tests.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Packet threads; 0 for one a core.
+    /// Number of packet threads. 0 means one per core.
     pub shards: usize,
     /// `[tun] enabled`.
     pub tun: &'static str,
     /// Address and port to listen on; absent: an unused port on loopback.
     pub listen: Option<SocketAddr>,
-    /// Where its data lie; absent: below its own folder.
+    /// Data directory. Defaults to a subdirectory of the node's temporary directory.
     pub data_dir: Option<PathBuf>,
-    /// Half-open tunnels at once, of all and of one source.
+    /// Limits on half-open tunnels: in total and per source.
     pub half_open: (u32, u32),
-    /// SCCRQs a second from one source.
+    /// SCCRQs per second and source.
     pub sccrq_rate: u32,
     /// Applies only with a TUN interface, where it sizes the fast path. Other nodes get the highest limit.
     pub max_sessions: u32,
     /// Prefix of the pool.
     pub pool: &'static str,
-    /// Further lines of the pool.
+    /// Additional lines of the `[[pool]]` section.
     pub pool_lines: String,
     /// The one LAC profile, without its name.
     pub lac: &'static str,
-    /// Its number in the cluster.
+    /// Node ID in the cluster.
     pub id: u64,
     /// Further lines of the section `[tun]`.
     pub tun_lines: String,
@@ -60,7 +60,7 @@ pub struct Settings {
     pub l2tp_lines: &'static str,
     /// Further sections.
     pub sections: String,
-    /// Program and arguments to be put in front of the node's own.
+    /// Program and arguments to prepend to the node's command line.
     pub launcher: Vec<String>,
 }
 
@@ -87,7 +87,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// With the node's own limits for SCCRQs.
+    /// Returns settings with the daemon's default SCCRQ limits.
     pub fn with_default_admission() -> Self {
         let L2tpConfig {
             half_open,
@@ -110,7 +110,7 @@ impl NodeUnderTest {
         Self::with(program, &Settings::default())
     }
 
-    /// As [`Self::new`], for a node with settings of its own.
+    /// Like [`Self::new`], with custom settings.
     pub fn with(program: &Path, settings: &Settings) -> io::Result<Self> {
         let folder = cleanup::temporary_folder("holdfast-testbed-")?;
         let address = match settings.listen {
@@ -142,7 +142,8 @@ impl NodeUnderTest {
         self.daemon.spawn().map_err(Error::unmet)
     }
 
-    /// Returns when its data folder is free: behind an anycast address the server dies a moment after its parent.
+    /// Kills the node and waits until its data directory is unlocked. With `[anycast]`, the daemon exits
+    /// shortly after its parent process.
     pub fn kill(&mut self) -> Result<()> {
         self.daemon.kill().map_err(Error::unmet)?;
         let lock = self.data_folder().join("lock");
@@ -176,17 +177,17 @@ impl NodeUnderTest {
         self.folder.path()
     }
 
-    /// The node's durable state.
+    /// Returns the node's data directory.
     pub fn data_folder(&self) -> &Path {
         &self.data_dir
     }
 
-    /// The operator's socket.
+    /// Returns the path of the control socket.
     pub fn socket(&self) -> PathBuf {
         self.folder.path().join("holdfast.sock")
     }
 
-    /// Keeps data, log and configuration for whoever looks into a failure.
+    /// Kills the node and preserves its data, log and configuration for debugging. Returns their directory.
     pub fn keep(mut self) -> io::Result<PathBuf> {
         self.daemon.kill().map_err(io::Error::other)?;
         Ok(cleanup::keep_folder(self.folder))
@@ -199,7 +200,7 @@ pub fn write(file: &Path, text: &str) -> io::Result<()> {
     fs::set_permissions(file, fs::Permissions::from_mode(0o600))
 }
 
-/// The configuration of a node whose socket lies in `folder`.
+/// Returns the configuration file of a node whose control socket is in `folder`.
 pub fn config(folder: &Path, data_dir: &Path, address: SocketAddr, settings: &Settings) -> String {
     let (folder, data_dir) = (folder.display(), data_dir.display());
     let (half_open, half_open_per_source) = settings.half_open;

@@ -11,12 +11,12 @@ use holdfast_host::toolchain::{own_profile, target_folder, workspace};
 /// The commit to which an upgrade can be rolled back.
 pub const PREVIOUS_RELEASE: &str = "05707f7";
 
-/// The program given, else one freshly built from this workspace, in the profile in which this program was built.
+/// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
     find_or_build_in(&own_profile(), given)
 }
 
-/// As [`find_or_build`], in another profile.
+/// Like [`find_or_build`], with the given cargo profile.
 pub fn find_or_build_in(profile: &str, given: Option<&Path>) -> io::Result<PathBuf> {
     match given {
         Some(program) => program.canonicalize(),
@@ -24,7 +24,8 @@ pub fn find_or_build_in(profile: &str, given: Option<&Path>) -> io::Result<PathB
     }
 }
 
-/// The stand-in for a later release, freshly built into a folder of its own: a version of the session table more, and rows with a field more (`COMMAND_VERSION` in `cluster/src/limits.rs`).
+/// Builds a mock future release in a separate target directory. It has a higher table version and an extra
+/// field in its rows (`COMMAND_VERSION` in `cluster/src/limits.rs`).
 pub fn build_next() -> io::Result<PathBuf> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     flags += " --cfg holdfast_next";

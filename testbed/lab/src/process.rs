@@ -1,4 +1,4 @@
-//! Child processes: run to the end, or kept in a process group that is killed when its owner is dropped.
+//! Runs child processes, either to completion or in a process group that is killed on drop.
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
@@ -14,13 +14,13 @@ use nix::unistd::Pid;
 
 use super::namespace::is_testbed;
 
-/// Every process group that lives; what a signal to the program has to kill.
+/// All live process groups. They are killed when a signal ends the testbed.
 static GROUPS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 /// How long an interrupted testbed process may take to clean up.
 const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 
-/// How often a wait looks again.
+/// Sleep between two checks of a wait loop.
 pub const POLL: Duration = Duration::from_millis(10);
 
 /// A child that leads a process group of its own; dropping it kills the group.
@@ -29,14 +29,15 @@ pub struct ProcessGroup(Process);
 
 impl ProcessGroup {
     pub fn spawn(command: &mut Command) -> Result<Self> {
-        // The lock is held across the spawn, so that a signal finds the group or prevents it.
+        // Hold the lock across the spawn, so that the cleanup after a signal either sees the new group or
+        // blocks the spawn.
         let mut groups = GROUPS.lock().expect("no panic while the set of groups is locked");
         let leader = Process::spawn(command.process_group(0))?;
         groups.insert(leader.pid().as_raw());
         Ok(Self(leader))
     }
 
-    /// Kills the whole group without a word and reaps the leader.
+    /// Sends SIGKILL to the whole group and reaps the leader.
     pub fn kill(&mut self) {
         let _ = killpg(self.pid(), Signal::SIGKILL);
         let _ = self.0.kill();
@@ -68,10 +69,10 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Ends every group; afterwards none can be started, as the set stays locked. Only for the end of the program.
+/// Kills every process group. Call only at exit: the set stays locked, so that no new group can start.
 pub fn kill_all_for_exit() {
     let groups = GROUPS.lock().expect("no panic while the set of groups is locked");
-    // Another process of the testbed needs the chance to end the groups that it has started.
+    // Child testbed processes get SIGTERM first, so that they can kill their own groups.
     let testbeds = groups.iter().filter(|group| is_testbed(group.cast_unsigned()));
     let testbeds: Vec<_> = testbeds
         .filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok())

@@ -1,4 +1,4 @@
-//! Orders of a RADIUS server, given by Debian's `radclient`.
+//! Sends CoA and Disconnect requests with Debian's `radclient`.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -10,7 +10,8 @@ use holdfast_host::{Error, Result};
 use super::freeradius;
 use super::namespace::Namespace;
 
-/// Sends `coa` or `disconnect` with these attributes and the time, at most three seconds. What `radclient` prints.
+/// Sends a `coa` or `disconnect` request with `attributes` and a timestamp, and waits up to three seconds.
+/// Returns the output of `radclient`.
 pub fn order(
     namespace: Option<&Namespace>,
     target: SocketAddr,
@@ -28,7 +29,7 @@ pub fn order(
     )
 }
 
-/// The same in a namespace, where the very same packet is repeated every second, so many times at most.
+/// Like [`order`], but sends the identical packet every second, up to `times` times, until it is answered.
 pub fn repeat(
     namespace: &Namespace,
     target: SocketAddr,
@@ -58,7 +59,8 @@ fn send(
         .stderr(Stdio::piped());
     let mut radclient = command.spawn().map_err(failed)?;
     let mut input = radclient.stdin.take().expect("it was asked for");
-    // Its Ids are random, so one in 256 of equal orders within a second would be the very same packet, and get the first one's answer.
+    // Make each request unique. `radclient` picks random Identifiers, so one in 256 equal requests within a
+    // second would look like a retransmission and get the earlier reply.
     let mark: u64 = rand::random();
     writeln!(input, "{},Proxy-State={mark:#018x}", dated(attributes)?).map_err(failed)?;
     drop(input);
@@ -67,7 +69,7 @@ fn send(
     Ok(String::from_utf8_lossy(&said).into_owned())
 }
 
-/// With the time, without which no order is heard.
+/// Appends an Event-Timestamp, without which the daemon ignores the request.
 pub fn dated(attributes: &str) -> Result<String> {
     let now = SystemTime::UNIX_EPOCH.elapsed().map_err(Error::unmet)?;
     Ok(format!("{attributes},Event-Timestamp={}", now.as_secs()))

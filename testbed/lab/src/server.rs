@@ -1,4 +1,4 @@
-//! Holdfast itself in the lab's LNS namespace: configured, started, killed, asked.
+//! Configures, starts, stops and queries the Holdfast daemon in the lab's LNS namespace.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -19,37 +19,38 @@ use super::{LNS_ADDRESS, Lab};
 const START_LIMIT: Duration = Duration::from_secs(15);
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
-/// A subscriber's password; the user names are those of [`USERS`].
+/// Password of all test users, such as [`USERS`].
 pub const PASSWORD: &str = "correct horse";
 pub const USERS: [&str; 4] = ["alice", "bob", "carol", "dave"];
-/// A further user, who gets the same address every time and so has one session at most.
+/// An additional user with a static address, and therefore at most one session.
 pub const FIXED_USER: &str = "erin";
 pub const FIXED_ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 200);
 /// A user without IPv4.
 pub const IPV6_USER: &str = "frank";
-/// Where links have their /64 from, where delegated prefixes come from, and the name server told, where there is IPv6.
+/// Pool of /64 link prefixes. Like the delegation pool and the DNS server below, it is configured only if
+/// IPv6 is enabled.
 pub const LINK_POOL: &str = "2001:db8:100::/48";
 pub const DELEGATED_POOL: &str = "2001:db8:200::/40";
 pub const DNS6: &str = "2001:db8:ff::53";
 
-/// What differs from test to test.
+/// Daemon settings that vary between tests.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Authentication methods, by the names the configuration has for them.
+    /// Authentication methods, as named in the configuration file.
     pub auth: &'static [&'static str],
     /// The tunnel secret; with one, the server challenges the client.
     pub secret: Option<&'static str>,
-    /// Octets.
+    /// MRU and MTU in bytes.
     pub mru: u16,
-    /// The name server that subscribers are given.
+    /// DNS server assigned to subscribers.
     pub dns: Option<Ipv4Addr>,
     /// Whether the pool has IPv6.
     pub ipv6: bool,
-    /// Whether the kernel may forward by itself where it can.
+    /// Whether the XDP fast path may be used.
     pub fast_path: bool,
     /// Whether the daemon sends HELLOs and LCP echoes.
     pub keepalives: bool,
-    /// Further keys of the `[[lac]]`.
+    /// Additional keys of the `[[lac]]` section.
     pub lac: &'static str,
     /// Further sections of the configuration.
     pub sections: String,
@@ -71,7 +72,7 @@ impl Default for Settings {
     }
 }
 
-/// A daemon on data of its own; dropping it kills it.
+/// A daemon with its own data directory. It is killed on drop.
 #[derive(Debug)]
 pub struct Server<'a> {
     lab: &'a Lab,
@@ -80,7 +81,7 @@ pub struct Server<'a> {
 }
 
 impl<'a> Server<'a> {
-    /// Writes the configuration and starts the daemon; returns when it answers on its operator's socket.
+    /// Writes the configuration, starts the daemon, and waits until its control socket responds.
     pub fn start(lab: &'a Lab, settings: &Settings) -> Result<Self> {
         let path = configuration_path(lab);
         crate::node_config::write(&path, &configuration(lab, settings))
@@ -94,7 +95,7 @@ impl<'a> Server<'a> {
         Ok(server)
     }
 
-    /// Starts the daemon again on the data it has.
+    /// Starts the daemon with its existing data directory.
     pub fn resume(&mut self) -> Result<()> {
         let failed = |source| Error::io(&self.log, source);
         let log = File::options()
@@ -132,14 +133,14 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// `kill -9`.
+    /// Kills the daemon with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.kill();
         }
     }
 
-    /// SIGTERM; returns how it ended.
+    /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
         let mut process = self
             .process
@@ -151,7 +152,7 @@ impl<'a> Server<'a> {
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.log())))
     }
 
-    /// What an operator's command with `--json` prints.
+    /// Runs a `holdfast` command and parses its output. `arguments` must include `--json`.
     pub fn ask(&self, arguments: &[&str]) -> Result<Value> {
         let mut command = self.lab.lns.command(program());
         let text = run(command
@@ -162,20 +163,20 @@ impl<'a> Server<'a> {
             .map_err(|error| Error::unmet(format!("`holdfast {}`: {error} in {text:?}", arguments.join(" "))))
     }
 
-    /// The sessions, by `holdfast sessions --json`.
+    /// Returns the sessions that `holdfast sessions --json` lists.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
         let answer = self.ask(&["sessions", "--json"])?;
         serde_json::from_value(answer.clone())
             .map_err(|error| Error::unmet(format!("`holdfast sessions --json`: {error} in {answer}")))
     }
 
-    /// What the daemon has logged in all its lives.
+    /// Returns the daemon's log across all restarts.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 }
 
-/// The daemon's program, built beside this one.
+/// Returns the path of the `holdfast` binary, which is next to this executable.
 fn program() -> PathBuf {
     own_program().with_file_name("holdfast")
 }

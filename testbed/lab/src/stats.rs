@@ -1,13 +1,13 @@
 //! Small statistics for reports: percentiles of set-up times and rates.
 
-/// Durations in microseconds, kept whole: 100,000 of them are 400 KB, and percentiles stay exact.
+/// Durations in microseconds. All samples are stored, so percentiles are exact; 100,000 samples take 400 KB.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
     micros: Vec<u32>,
 }
 
 impl Samples {
-    /// Adds one duration; values above 71 minutes count as that.
+    /// Adds a duration, capped at 71 minutes.
     pub fn record(&mut self, duration: std::time::Duration) {
         self.micros
             .push(u32::try_from(duration.as_micros()).unwrap_or(u32::MAX));
@@ -23,7 +23,6 @@ impl Samples {
         self.micros.is_empty()
     }
 
-    /// Forgets what was recorded.
     pub fn clear(&mut self) {
         self.micros.clear();
     }

@@ -1,5 +1,6 @@
-//! A subscriber's PPP, as pppd behaves: it acknowledges at once, repeats its requests under the same identifier every three
-//! seconds, ten times, and takes its interface down at a Configure-Request on an open protocol.
+//! A subscriber's PPP client that behaves like pppd. It acknowledges immediately, sends each request up to
+//! ten times at three-second intervals with the same identifier, and takes its interface down on a
+//! Configure-Request for an open protocol.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -32,7 +33,7 @@ const ECHO_REPLY: u8 = 10;
 const REPEAT: Duration = Duration::from_secs(3);
 const TRIES: u32 = 10;
 
-/// What is said until it is answered.
+/// A frame that is retransmitted until the server answers.
 #[derive(Debug, Default)]
 struct Asking {
     frame: Vec<u8>,
@@ -53,29 +54,29 @@ impl Layer {
     }
 }
 
-/// Why somebody who was online is not any more.
+/// Why the client's interface went down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fall {
-    /// By his own will, or his LAC's.
+    /// The subscriber or the LAC initiated it.
     Wanted,
-    /// The server began PPP anew.
+    /// The server renegotiated PPP.
     Renegotiated,
     /// The server ended the link.
     Terminated,
 }
 
-/// What befell the client.
+/// A state change of the client.
 #[derive(Debug)]
 pub enum Event {
-    /// Online, with this address.
+    /// The interface is up with this address.
     Up(Ipv4Addr),
-    /// Not any more.
+    /// The interface is down.
     Down(Fall),
-    /// Asked ten times without an answer, or the link is terminated: the line is of no more use.
+    /// The link is finished: it was terminated, or a request went unanswered ten times.
     Over,
 }
 
-/// See the module.
+/// A subscriber's PPP client that behaves like pppd.
 #[derive(Debug)]
 pub struct Client {
     /// The user name that it authenticates with.
@@ -90,33 +91,33 @@ pub struct Client {
     ipv6cp_again_at: Option<Duration>,
     /// Whether it negotiates IPV6CP too. That does not count for [`Self::is_up`].
     pub wants_ipv6: bool,
-    /// The protocol by which the server wants it to authenticate.
+    /// The authentication protocol that the server requested.
     method: Vec<u8>,
     encrypted: Option<Box<Encrypted>>,
     authenticated: bool,
     options: Vec<ConfigOption>,
     asking: Asking,
     echo: u8,
-    /// Asked ten times without an answer.
+    /// Whether a request went unanswered ten times.
     pub gave_up: bool,
     /// How often the interface came up.
     pub ups: u32,
-    /// How often it went down.
+    /// How often the interface went down.
     pub downs: u32,
-    /// LCP Configure-Requests of the server.
+    /// LCP Configure-Requests received.
     pub lcp_requests: u32,
     /// PAP requests sent.
     pub pap_requests: u32,
     /// The link was terminated, by either side.
     pub terminated: bool,
-    /// To the server.
+    /// Frames to send to the server.
     pub out: Vec<Vec<u8>>,
-    /// To be told.
+    /// Events for the caller to drain.
     pub events: Vec<Event>,
 }
 
 impl Client {
-    /// Not dialled yet.
+    /// Creates a client that has not dialled yet.
     pub fn new(name: &str, magic: u32) -> Self {
         Self {
             name: name.into(),
@@ -189,14 +190,14 @@ impl Client {
         Some((encrypted.mppe.start_keys(), encrypted.received))
     }
 
-    /// As the server said; unspecified before.
+    /// Returns the address that the server assigned, or 0.0.0.0 if there is none yet.
     pub fn address(&self) -> Ipv4Addr {
         let option = self.options.iter().find(|option| option.kind == 3);
         let octets = option.and_then(|option| <[u8; 4]>::try_from(&option.value[..]).ok());
         octets.unwrap_or_default().into()
     }
 
-    /// Starts LCP, for the first time or anew.
+    /// Starts or restarts LCP.
     pub fn dial(&mut self, now: Duration) {
         self.take_down(Fall::Wanted);
         self.encrypted = None;
@@ -217,7 +218,7 @@ impl Client {
         self.repeat(now, frame);
     }
 
-    /// Begins PPP anew in the same call.
+    /// Renegotiates PPP within the same call.
     pub fn renegotiate(&mut self, now: Duration) {
         if self.is_up() {
             self.take_down(Fall::Wanted);
@@ -225,14 +226,14 @@ impl Client {
         }
     }
 
-    /// Asks to renegotiate IPCP alone.
+    /// Renegotiates only IPCP.
     pub fn redo_ipcp(&mut self, now: Duration) {
         self.take_down(Fall::Wanted);
         self.ipcp.acking = false;
         self.ask_ipcp(now);
     }
 
-    /// Asks whether the server is there.
+    /// Sends an LCP Echo-Request.
     pub fn send_echo(&mut self) {
         if self.is_up() {
             self.echo = self.echo.wrapping_add(1);
@@ -241,7 +242,7 @@ impl Client {
         }
     }
 
-    /// The interface goes down, if it was up.
+    /// Takes the interface down, if it is up.
     pub fn take_down(&mut self, why: Fall) {
         if self.is_up() {
             self.downs += 1;
@@ -267,7 +268,7 @@ impl Client {
         self.out.push(encode(protocol, code, id, data));
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let timers = [self.asking.again_at, self.ipv6cp_again_at, self.next_ping()];
         timers.into_iter().flatten().min()
@@ -283,7 +284,7 @@ impl Client {
             .extend(self.encrypted.as_mut().map(|encrypted| encrypted.ping(now, own)));
     }
 
-    /// Says again what was not answered.
+    /// Sends a ping that is due, and retransmits the pending request.
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.next_ping().is_some_and(|at| now >= at) {
             self.ping(now);
@@ -315,7 +316,7 @@ impl Client {
         );
     }
 
-    /// A frame of the server.
+    /// Handles a frame from the server.
     pub fn handle_input(&mut self, now: Duration, octets: &[u8]) {
         let Ok(frame) = Frame::parse(octets) else { return };
         if frame.protocol == MPPE {
@@ -326,7 +327,7 @@ impl Client {
         };
         match frame.protocol {
             LCP => self.handle_lcp(now, &packet),
-            // An answer of before a renegotiation is none.
+            // Ignore an Ack from before a renegotiation.
             PAP if self.lcp.is_open() && packet.code == ACK && (self.is_full || packet.id == self.lcp.id) => {
                 self.enter_network(now)
             }

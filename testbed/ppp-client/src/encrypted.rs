@@ -8,10 +8,10 @@ use crate::{mschap, packet};
 
 const PING_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Each ping stands for this many packets, of which only the last travels. A run then crosses many blocks of keys.
+/// Packets encrypted per ping. Only the last is sent, so that a run advances through many key blocks cheaply.
 pub const PACKETS_PER_PING: usize = 40;
 
-/// See the module.
+/// MS-CHAPv2 and MPPE state of a client.
 #[derive(Debug)]
 pub(super) struct Encrypted {
     pub(super) mppe: Mppe,
@@ -59,7 +59,7 @@ impl Encrypted {
     }
 
     pub(super) fn is_answered(&self) -> bool {
-        // The last ping can still be on its way.
+        // The last ping may still be in flight.
         self.unanswered <= 1
     }
 }

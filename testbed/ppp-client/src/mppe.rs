@@ -1,6 +1,6 @@
-//! A subscriber's MPPE (RFC 3078, RFC 3079), written apart from the server's code.
+//! Client-side MPPE (RFC 3078, RFC 3079), independent of the server's implementation.
 //!
-//! It treats coherency counts as Linux does, and also reports what Linux would not notice.
+//! It handles coherency counts as Linux does, and also reports errors that Linux would not notice.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,18 @@ const REQUEST_ID: u8 = 1;
 
 const COUNTS: u64 = 4_096;
 
-/// The keys of both directions, and CCP, which the server begins.
+/// MPPE keys of both directions and the state of CCP, which the server initiates.
 #[derive(Debug)]
 pub struct Mppe {
     send: Direction,
     receive: Direction,
     ours_acknowledged: bool,
     theirs_acknowledged: bool,
-    /// By packet number: a digest of the recent packets.
+    /// Digests of recent packets, by packet number.
     seen: BTreeMap<u64, [u8; 4]>,
 }
 
-/// What the server has done wrong.
+/// An MPPE violation by the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     #[error("an IP packet in clear text, although MPPE was negotiated")]
@@ -81,7 +81,7 @@ impl Mppe {
         self.ours_acknowledged && self.theirs_acknowledged
     }
 
-    /// Returns the frames that answer the information of a CCP frame.
+    /// Handles the payload of a CCP frame and returns the reply frames.
     pub fn handle_ccp(&mut self, information: &[u8]) -> Vec<Vec<u8>> {
         match Packet::parse(information).filter(|packet| packet.data == OPTION) {
             Some(request) if request.code == packet::CONFIGURE_REQUEST => {
@@ -119,7 +119,7 @@ impl Mppe {
         self.theirs_acknowledged && !self.ours_acknowledged
     }
 
-    /// The frame for an IPv4 packet.
+    /// Encrypts an IPv4 packet into a PPP frame.
     pub fn encrypt(&mut self, ipv4: &[u8]) -> Vec<u8> {
         let header = 0x9000 | (self.send.packets % COUNTS) as u16;
         let mut information = [&header.to_be_bytes(), &packet::PROTOCOL_IPV4.to_be_bytes(), ipv4].concat();
@@ -127,7 +127,7 @@ impl Mppe {
         packet::frame(packet::PROTOCOL_MPPE, &information)
     }
 
-    /// The IPv4 packet in a data frame. `None` for an IPv6 packet, and for one that is late.
+    /// Decrypts a data frame and returns its IPv4 packet. Returns `None` for IPv6 packets and late packets.
     pub fn decrypt(&mut self, frame: Frame<'_>) -> Result<Option<Vec<u8>>, Fault> {
         let (packet::PROTOCOL_MPPE, [high @ 0x90..=0x9f, low, encrypted @ ..]) =
             (frame.protocol, frame.information)
@@ -162,7 +162,7 @@ impl Mppe {
 }
 
 impl Direction {
-    /// The key stream of the next packet.
+    /// Advances the key and returns the cipher for the next packet.
     fn step(&mut self) -> Rc4 {
         let rc4 = |key: &[u8; 16]| Rc4::new_from_slice(key).expect("a valid length");
         self.key = padded_sha(&self.start, &self.key);

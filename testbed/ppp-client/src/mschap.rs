@@ -1,4 +1,4 @@
-//! MS-CHAPv2 as the client computes it (RFC 2759 §8), apart from the server's own code.
+//! Client-side MS-CHAPv2 (RFC 2759 §8), independent of the server's implementation.
 
 use des::Des;
 use des::cipher::{BlockCipherEncrypt, KeyInit};
@@ -8,12 +8,12 @@ use sha1::Sha1;
 const MAGIC_1: &[u8] = b"Magic server to client signing constant";
 const MAGIC_2: &[u8] = b"Pad to make it do more than one iteration";
 
-/// The client's answer to a challenge and the proof that it expects back.
+/// The client's response to a challenge, and the authenticator response that it expects from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The response value: peer challenge, eight zero octets, NT response, a zero flag.
     pub response: [u8; 49],
-    /// The first 42 octets of a truthful server's success message, `S=` and 40 hex digits.
+    /// The expected first 42 octets of the Success message: `S=` and 40 hex digits.
     pub proof: String,
 }
 

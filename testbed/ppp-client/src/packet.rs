@@ -1,4 +1,4 @@
-//! PPP frames, control packets and options (RFC 1661 §5, §6) as a client sees them.
+//! Encodes and parses PPP frames, control packets and options for the client (RFC 1661 §5, §6).
 
 pub const PROTOCOL_IPV4: u16 = 0x0021;
 pub const PROTOCOL_IPV6: u16 = 0x0057;
@@ -43,7 +43,7 @@ pub fn split(frame: &[u8]) -> Option<Frame<'_>> {
     }
 }
 
-/// A frame with address, control and a protocol of two octets around `information`.
+/// Builds a frame with uncompressed address, control and protocol fields.
 pub fn frame(protocol: u16, information: &[u8]) -> Vec<u8> {
     let mut octets = Vec::with_capacity(4 + information.len());
     octets.extend_from_slice(&[0xff, 0x03]);
@@ -61,7 +61,7 @@ pub struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// `None` where the length is impossible. Octets beyond the length are padding.
+    /// Parses a packet, or returns `None` if its length is invalid. Octets beyond the length are padding.
     pub fn parse(information: &'a [u8]) -> Option<Self> {
         let &[code, id, high, low, ..] = information else {
             return None;
@@ -84,7 +84,7 @@ impl<'a> Packet<'a> {
     }
 }
 
-/// Walks `type(1) length(1) value`; `None` when a length is impossible, which spoils the whole packet.
+/// Parses `type(1) length(1) value` options. Returns `None` if any length is invalid.
 pub fn options(mut data: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     let mut found = Vec::new();
     while let [kind, length, ..] = *data {

@@ -1,5 +1,5 @@
-//! `bench --cluster`: three nodes behind routers that spread over all of them, every change on the disks of a quorum. They and
-//! the LACs share the machine's cores.
+//! `bench --cluster`: setup rate and memory of three nodes behind ECMP routers, with every change synced to
+//! disk on a quorum. The nodes and the LACs share the machine's cores.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,25 +17,25 @@ use crate::chaos;
 const NODES: u8 = 3;
 const BFD_MS: u32 = 100;
 
-/// What a cluster showed.
+/// Result of `bench --cluster`.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterResult {
     pub nodes: u8,
     pub setup: SetupResult,
-    /// Sessions that were held then.
+    /// Number of sessions held after the setup measurement.
     pub sessions: u32,
     pub sessions_lost: u64,
     pub sessions_silent: u64,
-    /// Of each node, by its id.
+    /// Memory use by node ID.
     pub memory: BTreeMap<u8, NodeMemory>,
 }
 
-/// What one node occupies.
+/// Memory use of one node, with few sessions and with all sessions.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct NodeMemory {
     pub few: Memory,
     pub all: Memory,
-    /// Growth of the proportional set size between the two, octets for each session of the cluster.
+    /// Growth of the proportional set size from `few` to `all`, in bytes per session of the cluster.
     pub bytes_per_session: f64,
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for ClusterResult {
     }
 }
 
-/// Sets `setting.sessions` sessions up at full speed, then holds `all`.
+/// Sets up `setting.sessions` sessions at full speed, then holds `all` sessions and measures memory.
 pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
     let bed = Bed::build(&cluster::Settings {
@@ -115,7 +115,7 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
     })
 }
 
-/// Of each node that runs.
+/// Returns the memory use of each running node.
 fn memory(bed: &Bed) -> std::io::Result<BTreeMap<u8, Memory>> {
     let pids = bed.nodes.iter().filter_map(|(id, node)| Some((*id, node.pid()?)));
     pids.map(|(id, pid)| Ok((id, Memory::of(pid)?))).collect()

@@ -34,22 +34,23 @@ const PAGES: [(&str, &str); 12] = [
     ("profile with all lines", "/lac?name=any"),
 ];
 const ROUNDS: usize = 21;
-/// Until a bin of every line is on disk.
+/// Long enough for the first line quality bin of every line to reach the disk.
 const WARM_UP: Duration = Duration::from_secs(105);
-/// Per subscriber: two a day for the default retention.
+/// History records per subscriber: two per day for the default retention.
 const PAST_CALLS: u64 = 13;
 const PAST_CALL_MS: u64 = 12 * 3_600_000;
 const FLOOD: Duration = Duration::from_secs(15);
 const FLOOD_CLIENTS: usize = 16;
 
-/// One standalone node whose lines are probed. Each subscriber has a week of earlier calls in the history.
+/// Result for a standalone node with line probing on. Each subscriber has a week of earlier calls in the
+/// history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ConsoleResult {
     pub sessions: u32,
     pub pages: Vec<PageTime>,
-    /// While many clients request all pages without a pause.
+    /// Pages served while many clients request all pages continuously.
     pub flood_pages_per_second: f64,
-    /// Of one core, for the whole process, without and with the flood.
+    /// CPU use of the whole process in percent of one core, without and with the flood.
     pub cpu_percent: [f64; 2],
     pub sessions_lost: u64,
 }

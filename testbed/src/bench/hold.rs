@@ -1,4 +1,5 @@
-//! `bench --hold`: what a session costs in memory, and whether a node that has held many is slower afterwards.
+//! `bench --hold`: memory per session, and whether a node is slower after it has held and released many
+//! sessions.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,18 +14,18 @@ use super::setup::{self, SetupResult};
 use super::{Setting, open_tunnels, release, start};
 use crate::restart::Error;
 
-/// Sessions at the first measurement of memory.
+/// Number of sessions at the first memory measurement.
 pub(super) const FEW: u32 = 10_000;
-/// How long the sessions may take to come up, and to show that they are alive.
+/// Timeout for all sessions to come up.
 const PATIENCE: Duration = Duration::from_secs(600);
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Before memory is measured: compaction of the log and the allocator come to rest.
+/// Wait before measuring memory, so that log compaction and the allocator settle.
 const REST: Duration = Duration::from_secs(10);
-/// Comparisons of the released node with fresh ones. A single one says little: on a machine with neighbours the rate of one and
-/// the same node differs by a fifth between two runs.
+/// Number of comparisons between the used node and a new node. One is not enough: on a shared machine, the
+/// setup rate of the same node varies by 20 % between runs.
 const ROUNDS: usize = 6;
 
-/// What holding many sessions showed.
+/// Result of `bench --hold`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct HoldResult {
     pub sessions: u32,
@@ -32,23 +33,23 @@ pub struct HoldResult {
     pub few: u32,
     pub memory_at_few: Memory,
     pub memory_at_all: Memory,
-    /// Growth of the proportional set size between the two, octets a session.
+    /// Growth of the proportional set size from `memory_at_few` to `memory_at_all`, in bytes per session.
     pub bytes_per_session: f64,
     pub held_seconds: u64,
-    /// Of one core, while all are held and no user data flows: HELLOs and echoes.
+    /// CPU use in percent of one core while all sessions are idle, with only HELLOs and LCP echoes.
     pub cpu_percent_held: f64,
     pub sessions_open: u64,
     pub sessions_lost: u64,
     pub sessions_silent: u64,
     pub control_channels_stuck: u64,
-    /// After all sessions were released.
     pub memory_after_release: Memory,
     pub rounds: Vec<Round>,
-    /// Set-up rate of the released node as a part of a fresh node's, over the rounds.
+    /// Setup rate of the used node divided by that of a new node, over all rounds.
     pub rate_ratio: Spread,
 }
 
-/// Set-up on the node that has held and released everything, and on a fresh one, one right after the other.
+/// Two consecutive setup measurements: on the node that has held and released all sessions, and on a new
+/// node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Round {
     pub after_release: SetupResult,
@@ -65,7 +66,7 @@ impl Round {
     }
 }
 
-/// How far the values of several rounds lie apart.
+/// Minimum, median and maximum over several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Spread {
     pub minimum: f64,
@@ -74,7 +75,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Of at least one value.
+    /// Summarizes `values`, which must not be empty.
     fn of(values: impl Iterator<Item = f64>) -> Self {
         let mut values: Vec<f64> = values.collect();
         values.sort_by(f64::total_cmp);
@@ -174,7 +175,7 @@ pub fn hold(setting: &Setting, sessions: u32, time: Duration) -> Result<HoldResu
     release(&mut simulator)?;
     std::thread::sleep(REST);
     let memory_after_release = node.daemon.memory()?;
-    // A simulator that has held so many is itself no longer fresh: what is compared are nodes.
+    // Replace the used simulator too, so that only the nodes differ in the comparison.
     drop(simulator);
     let rounds = compare(setting, &node)?;
 
@@ -198,14 +199,14 @@ pub fn hold(setting: &Setting, sessions: u32, time: Duration) -> Result<HoldResu
     })
 }
 
-/// Seconds of processor time that the node has used.
+/// Returns the node's CPU time in seconds.
 fn used(node: &NodeUnderTest) -> Result<f64, Error> {
     let pid = node.daemon.pid().unwrap_or_default();
     let used = Used::now(pid).map_err(std::io::Error::other)?;
     Ok(used.user + used.system)
 }
 
-/// Rounds of set-up on `released` and on a fresh node; which of them goes first changes from round to round.
+/// Measures the setup rate on `released` and on a new node, in alternating order.
 fn compare(setting: &Setting, released: &NodeUnderTest) -> Result<Vec<Round>, Error> {
     let round = |number: usize| {
         let early = if number.is_multiple_of(2) {
@@ -220,7 +221,7 @@ fn compare(setting: &Setting, released: &NodeUnderTest) -> Result<Vec<Round>, Er
     (0..ROUNDS).map(round).collect()
 }
 
-/// Dials until `total` sessions are open, then lets the node come to rest.
+/// Dials until `total` sessions are open, then waits for the node to settle.
 pub(super) fn grow(simulator: &mut Simulator, setting: &Setting, total: u32) -> Result<(), Error> {
     let open = simulator.report()?.sessions_open;
     let missing = total.saturating_sub(u32::try_from(open).unwrap_or(u32::MAX));

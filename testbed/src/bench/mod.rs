@@ -1,5 +1,5 @@
-//! How fast packets pass, beside l2tpns; how fast sessions come up and what they cost, against a node process with its
-//! durable log on.
+//! The `bench` command: forwarding rates compared with l2tpns, session setup rate, and memory and CPU per
+//! session. The daemon runs with its durable Raft log.
 
 mod cluster;
 mod console;
@@ -31,10 +31,10 @@ pub(crate) use path::cpu::Used;
 pub use path::{BY_KERNEL, Kind, PathOptions, quick_cells, results};
 pub use setup::{SetupResult, setup};
 
-/// How long the ends of all calls may take to be acknowledged.
+/// Timeout for the node to acknowledge the CDNs of all calls.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// LACs, each with a socket of its own.
+/// Number of simulated LACs. Each has its own socket.
 const LACS: u16 = 8;
 
 /// Options of `bench`.
@@ -119,11 +119,11 @@ pub struct Options {
     json: Option<Option<PathBuf>>,
 }
 
-/// What is measured.
+/// The binary under test and the size of the load.
 #[derive(Clone, Debug)]
 pub struct Setting {
     pub program: PathBuf,
-    /// The `holdfast-testbed` program, of which the simulator becomes a process.
+    /// The `holdfast-testbed` binary, which is spawned as the simulator.
     pub testbed: PathBuf,
     pub sessions: u32,
     pub tunnels: u32,
@@ -131,9 +131,9 @@ pub struct Setting {
 }
 
 impl Options {
-    /// Runs the measurements asked for. Exit code 1 if a session did not come up or did not stay.
+    /// Runs the requested benchmarks. The exit code is 1 if a session did not come up or was lost.
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
-        // What is measured is what users install.
+        // Measure the release build, because users install that build.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
@@ -143,7 +143,7 @@ impl Options {
         if !self.setup && !has_own_bed && counts == [None; 5] {
             return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
         }
-        // The cluster sees to its namespaces itself.
+        // The cluster benchmark installs its own namespace cleanup.
         if self.setup
             || self
                 .hold
@@ -245,7 +245,7 @@ impl Options {
     }
 }
 
-/// A fresh node and a simulator of `sessions` subscribers beside it.
+/// Starts a new node and a simulator with `sessions` subscribers.
 fn start(setting: &Setting, sessions: u32) -> Result<(NodeUnderTest, Simulator), Error> {
     let mut node = NodeUnderTest::new(&setting.program)?;
     node.daemon.start()?;
@@ -253,7 +253,8 @@ fn start(setting: &Setting, sessions: u32) -> Result<(NodeUnderTest, Simulator),
     Ok((node, simulator))
 }
 
-/// A new simulator of `sessions` subscribers for a node that runs. They are others than before: who dials again and again within seconds has to wait.
+/// Starts a simulator with `sessions` subscribers for a running node. Each simulator gets a new source
+/// address, because the node throttles subscribers that redial repeatedly within seconds.
 fn simulate(setting: &Setting, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
     static SITE: AtomicU8 = AtomicU8::new(1);
     let plan = Plan {
@@ -269,7 +270,7 @@ fn simulate(setting: &Setting, node: &NodeUnderTest, sessions: u32) -> Result<Si
     Ok(Simulator::spawn(Path::new(&setting.testbed), &plan)?)
 }
 
-/// Opens the tunnels by one call each and ends those calls, so that a measurement is of sessions alone.
+/// Opens each tunnel with one call and then ends those calls, so that measurements exclude tunnel setup.
 fn open_tunnels(simulator: &mut Simulator, tunnels: u32) -> Result<(), Error> {
     simulator.dial(tunnels, None)?;
     simulator.wait_until("all tunnels up", Duration::from_secs(60), |report| {
@@ -280,14 +281,14 @@ fn open_tunnels(simulator: &mut Simulator, tunnels: u32) -> Result<(), Error> {
     Ok(())
 }
 
-/// Ends every call and waits until the node has acknowledged each end.
+/// Ends every call and waits until the node has acknowledged each CDN.
 fn release(simulator: &mut Simulator) -> Result<(), Error> {
     simulator.ask(&Command::HangUp {
         from: 0,
         sessions: None,
         by: Default::default(),
     })?;
-    // The HELLO behind the last CDN is answered when all of them are.
+    // The check sends a HELLO after the last CDN, so its acknowledgement covers all CDNs.
     simulator.check(RELEASE_TIMEOUT)?;
     Ok(())
 }

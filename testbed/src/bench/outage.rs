@@ -1,8 +1,10 @@
-//! `bench --outage`: every LAC comes back at the same moment, tunnels and calls together, on a node whose other sessions must
-//! not notice. First a tenth of them, then all on a fresh node: a node that is sized for the whole must not choke on it.
+//! `bench --outage`: mass reconnect after an outage. All LACs open their tunnels and calls at once, and the
+//! node's existing sessions must not be disturbed. The benchmark runs with a tenth of the sessions, then with
+//! all of them on a new node, to check that the setup rate does not collapse under the full load.
 //!
-//! The node has its default limits of admission and a durable log. The LACs are several processes, for one alone would be slower
-//! than the node; all share the machine's cores, so only the ratio says something about the node.
+//! The node has the default admission limits and a durable log. The LACs run in several processes, because
+//! one process would be slower than the node. All processes share the machine's cores, so only the ratio of
+//! the two rates is meaningful.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,61 +21,60 @@ use serde::Serialize;
 use super::Setting;
 use crate::restart::Error;
 
-/// Subscribers of one tunnel.
 const SESSIONS_PER_TUNNEL: u32 = 5;
-/// Tunnels of one LAC, unless told otherwise.
+/// Default, unless `--outage-lacs` is given.
 const TUNNELS_PER_LAC: u32 = 20;
 /// Processes that the LACs are spread over.
 const SIMULATORS: u32 = 4;
-/// Sessions that were up before, a hundredth of which pings fast.
+/// Sessions that are up before the mass reconnect. 1 % of them ping at the fast interval.
 const OLD_SESSIONS: u32 = 1_000;
 const OLD_TUNNELS: u32 = 50;
 const OLD_LACS: u16 = 10;
 const SLOW_PING_MS: u64 = 1_000;
 const FAST_PING: Duration = Duration::from_millis(10);
-/// How long the old sessions are up before the others come.
+/// How long the existing sessions are up before the mass reconnect.
 const REST: Duration = Duration::from_secs(2);
-/// How long everything may take to come up, and to show that it is alive.
+/// Timeout for all sessions to come up.
 const PATIENCE: Duration = Duration::from_secs(300);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often the LACs are asked how far they are.
+/// How often the simulators are polled for progress.
 const POLL: Duration = Duration::from_millis(200);
 
-/// Both waves.
+/// Results with a tenth of the sessions and with all sessions.
 #[derive(Clone, Debug, Serialize)]
 pub struct OutageResult {
     pub tenth: Wave,
     pub all: Wave,
-    /// The rate of all as a part of the rate of a tenth.
+    /// Setup rate of `all` divided by that of `tenth`.
     pub rate_ratio: f64,
 }
 
-/// What happened when so many came back at once.
+/// Result of one mass reconnect.
 #[derive(Clone, Debug, Serialize)]
 pub struct Wave {
     pub sessions: u32,
     pub tunnels: u32,
-    /// Each with an address of its own.
+    /// Each LAC has its own address.
     pub lacs: u32,
     /// From the first SCCRQ to the last IPCP open.
     pub seconds: f64,
     pub sessions_per_second: f64,
-    /// From ICRQ to IPCP open, at the slowest of the LACs' processes.
+    /// Time from ICRQ to IPCP open, in the slowest simulator process.
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub sessions_open: u64,
     pub sessions_silent: u64,
     pub sessions_failed: u64,
-    /// Why, as the LACs saw it, and how often.
+    /// Number of failed calls by reason, as reported by the LACs.
     pub failures: BTreeMap<String, u64>,
-    /// Control messages that the LACs had to send again.
+    /// Control messages that the LACs retransmitted.
     pub retransmitted: u64,
-    /// The node's counters of what it dropped, refused or repeated and of limits that were reached, those above zero.
+    /// The node's non-zero counters of drops, rejections, retransmissions and reached limits.
     pub troubles: BTreeMap<String, u64>,
     pub old: Old,
 }
 
-/// The sessions that were up before.
+/// Results for the sessions that were up before the mass reconnect.
 #[derive(Clone, Debug, Serialize)]
 pub struct Old {
     pub sessions: u32,
@@ -83,7 +84,8 @@ pub struct Old {
     pub control_channels_stuck: u64,
     pub pings_sent: u64,
     pub pings_answered: u64,
-    /// The longest time without an answer to a ping, of those that ping each second and of those that ping each 10 ms.
+    /// Longest time without a ping reply among the sessions that ping every second. `longest_fast_gap_ms`
+    /// covers those that ping every 10 ms.
     pub longest_gap_ms: f64,
     pub longest_fast_gap_ms: f64,
 }
@@ -102,7 +104,7 @@ impl Wave {
 }
 
 impl OutageResult {
-    /// Whether every session came up and no old one was lost.
+    /// Whether every session came up and no existing session was disturbed.
     pub fn is_complete(&self) -> bool {
         self.tenth.is_complete() && self.all.is_complete()
     }
@@ -165,7 +167,8 @@ impl fmt::Display for OutageResult {
     }
 }
 
-/// Has a tenth of `sessions` and then all come up on a fresh node each; `lacs` for all, absent: as many as tunnels suggest.
+/// Reconnects a tenth of `sessions` and then all of them, each time on a new node. `lacs` is the number of
+/// LACs in the full run; by default it follows from the number of tunnels.
 pub fn outage(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
     let tenth = wave(
         setting,
@@ -191,7 +194,7 @@ fn wave(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Wave, Err
     sleep(REST);
     old.ask(&Command::Mark)?;
     for simulator in &mut simulators {
-        // Each has its share of them.
+        // Each simulator dials only the sessions in its own plan.
         simulator.dial(sessions, None)?;
     }
     let reports = wait(&mut simulators)?;
@@ -223,7 +226,7 @@ fn wave(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Wave, Err
     })
 }
 
-/// Sessions that are up and ping before the others come.
+/// Starts the sessions that are up and pinging before the mass reconnect.
 fn dial_old(setting: &Setting, node: &NodeUnderTest) -> Result<Simulator, Error> {
     let plan = Plan {
         lacs: OLD_LACS,
@@ -274,7 +277,7 @@ fn plan(node: &NodeUnderTest) -> Plan {
     }
 }
 
-/// The LACs, spread over several processes; each LAC has an address of its own.
+/// Starts the LACs in several processes. Each LAC has its own address.
 fn simulators(
     setting: &Setting,
     node: &NodeUnderTest,
@@ -298,7 +301,7 @@ fn simulators(
     (0..processes).map(start).collect()
 }
 
-/// Until every call has come up or failed; the reports of that moment.
+/// Waits until every call has come up or failed, and returns the simulators' reports.
 fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -308,7 +311,7 @@ fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
             .map(Simulator::report)
             .collect::<Result<Vec<_>, _>>()?;
         let over = |report: &Report| report.sessions_pending == 0 && report.calls_to_place == 0;
-        // Whoever is not up by then is missing from the sum.
+        // Sessions that are not up by the deadline are missing from the total.
         if reports.iter().all(over) || Instant::now() >= deadline {
             return Ok(reports);
         }
@@ -323,7 +326,7 @@ fn failures(reports: &[Report]) -> BTreeMap<String, u64> {
     all
 }
 
-/// What the node says it has dropped, refused or found full.
+/// Returns the node's non-zero counters of drops, rejections and reached limits.
 fn troubles(node: &NodeUnderTest) -> Result<BTreeMap<String, u64>, Error> {
     let status = node_api::status(&node.socket()).map_err(std::io::Error::other)?;
     Ok(node_api::troubles(&status))

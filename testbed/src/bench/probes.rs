@@ -1,4 +1,4 @@
-//! `bench --probes`: what it costs to measure every line, in CPU time, memory and disk space.
+//! `bench --probes`: the CPU time, memory and disk space needed to probe the quality of every line.
 
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
@@ -14,31 +14,31 @@ use super::{Setting, open_tunnels, simulate};
 use crate::restart::Error;
 
 const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
-/// The budget would hide the cost by slowing down.
+/// Lifts the CPU budget, which would hide the cost by slowing the probes down.
 const ON: &str = "[quality]\ncpu_percent = 6400\n";
-/// Until the lines have left their first phases.
+/// Long enough for probing to reach its steady state on all lines.
 const WARM_UP: Duration = Duration::from_secs(10);
 /// Longer than a bin, so that the cost of writing one is included.
 const TIME_ON: Duration = Duration::from_secs(101);
 const TIME_OFF: Duration = Duration::from_secs(30);
 
-/// One standalone node whose idle subscribers answer every probe.
+/// Result for a standalone node whose idle subscribers answer every probe.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ProbesResult {
     pub sessions: u32,
-    /// Without probes and series.
+    /// With probing and time series disabled.
     pub off: Phase,
     /// With a probe per line and second.
     pub on: Phase,
     pub loss_percent: f64,
-    /// The newest file with one bin of each line.
+    /// Size of the newest file, which has one bin per line.
     pub part_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Phase {
     pub probes_per_second: f64,
-    /// Of one core, for the whole process.
+    /// CPU use of the whole process, in percent of one core.
     pub cpu_percent: f64,
     /// The highest proportional set size.
     pub memory_bytes: u64,

@@ -17,16 +17,17 @@ use holdfast::aaa::radius::{Builder, Code, Packet};
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 
-/// What the client and we share.
+/// The RADIUS shared secret.
 pub const SECRET: &str = "bench";
-/// Such a user, with a number for the `%`, always gets the same IPv4 address, /64 and /56 from [`FIXED_BLOCKS`].
+/// User name pattern, with a number for the `%`. Each such user always gets the same IPv4 address, /64 and
+/// /56 from [`FIXED_BLOCKS`].
 pub const FIXED_USER: &str = "fixed%@isp.example";
 pub const FIXED_BLOCKS: [&str; 3] = ["100.96.0.0/11", "3fff:1::/32", "3fff:2::/32"];
-/// Of authentication and of accounting, where nobody else has them.
+/// The standard authentication and accounting ports, used only inside a namespace.
 const PORTS: [u16; 2] = [1812, 1813];
 /// Acct-Status-Type (RFC 2866 §5.1).
 const START: u32 = 1;
-/// How soon the end is noticed.
+/// How often an idle thread checks the stop flag.
 const TICK: Duration = Duration::from_millis(50);
 
 /// A running server; it ends when dropped.
@@ -44,7 +45,7 @@ struct Shared {
 }
 
 impl Radius {
-    /// On unused ports; who asks gives the addresses.
+    /// Starts the server on free loopback ports. It leaves address assignment to the LNS.
     pub fn start() -> Result<Self> {
         let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
         let sockets = [bind(), bind()].map(|bound| bound.map_err(|source| Error::io("RADIUS", source)));
@@ -52,7 +53,7 @@ impl Radius {
         Self::serve([access?, accounting?], None)
     }
 
-    /// On loopback in a namespace; the first user gets the address `first`, each further one the next.
+    /// Starts the server on loopback in a namespace. It assigns consecutive addresses from `first`, if given.
     pub fn start_in(namespace: &Namespace, first: impl Into<Option<Ipv4Addr>>) -> Result<Self> {
         let bind = |port: u16| {
             let bound = namespace.enter(|| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)))?;
@@ -85,7 +86,7 @@ impl Radius {
         self.shared.starts.load(Ordering::Relaxed)
     }
 
-    /// What makes a node ask it.
+    /// Returns the `[[radius]]` section that points a node to this server.
     pub fn section(&self) -> String {
         let [auth, acct] = self.ports;
         format!(
@@ -110,7 +111,7 @@ fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &Shared) {
     while !shared.stop.load(Ordering::Relaxed) {
         let (length, from) = match socket.recv_from(&mut buffer) {
             Ok(received) => received,
-            // The timeout; or a client that has closed its socket before the answer came.
+            // The read timed out, or a client closed its socket before the reply arrived.
             Err(error) if error.kind() != io::ErrorKind::InvalidInput => continue,
             Err(_) => return,
         };
@@ -123,7 +124,7 @@ fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &Shared) {
             if octets[0] == Code::ACCESS_ACCEPT.0 {
                 next = next.map(|address| Ipv4Addr::from(u32::from(address) + 1));
             }
-            // A lost answer is asked for again.
+            // The client retransmits if the reply is lost.
             let _ = socket.send_to(&octets, from);
         }
     }
@@ -156,7 +157,7 @@ fn add_fixed(reply: &mut Builder, number: u32) {
         .prefix(attribute::DELEGATED_IPV6_PREFIX, prefix(0x3fff_0002, 56));
 }
 
-/// The answer to a request, if it is one.
+/// Builds the reply to a request. Returns `None` for any other packet.
 fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
     let request = Packet::parse(request).ok()?;
     let code = match request.code() {

@@ -1,4 +1,4 @@
-//! `bench --setup`: sessions a second at full speed, and the time from ICRQ to IPCP open.
+//! `bench --setup`: the maximum session setup rate, and the time from ICRQ to IPCP open.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,33 +12,33 @@ use super::radius::Radius;
 use super::{Setting, open_tunnels, release, simulate};
 use crate::restart::Error;
 
-/// How long everything may take to come up, and to show that it is alive.
+/// Timeout for all sessions to come up.
 const PATIENCE: Duration = Duration::from_secs(180);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What one set-up measurement found.
+/// Result of one setup measurement.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SetupResult {
     pub sessions: u32,
     pub tunnels: u32,
     pub concurrency: u32,
-    /// Sessions that came up a second, from the first ICRQ to the last IPCP open.
+    /// Measured from the first ICRQ to the last IPCP open.
     pub sessions_per_second: f64,
-    /// From ICRQ to IPCP open.
+    /// Time from ICRQ to IPCP open.
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub sessions_open: u64,
     /// Open sessions that did not answer a ping and an LCP echo afterwards.
     pub sessions_silent: u64,
     pub sessions_failed: u64,
-    /// Why, as the LACs saw it, and how often.
+    /// Number of failed calls by reason, as reported by the LACs.
     pub failures: BTreeMap<String, u64>,
-    /// Control messages that the LACs had to send again.
+    /// Control messages that the LACs retransmitted.
     pub retransmitted: u64,
 }
 
 impl SetupResult {
-    /// Whether every session came up and lives.
+    /// Whether every session came up and responds.
     pub fn is_complete(&self) -> bool {
         self.sessions_open == u64::from(self.sessions) && self.sessions_silent == 0
     }
@@ -69,7 +69,7 @@ impl fmt::Display for SetupResult {
     }
 }
 
-/// Sets `setting.sessions` sessions up on a fresh node, which may ask a RADIUS server.
+/// Measures the setup of `setting.sessions` sessions on a new node, optionally with RADIUS.
 pub fn setup(setting: &Setting, with_radius: bool) -> Result<SetupResult, Error> {
     let radius = if with_radius {
         Some(Radius::start().map_err(std::io::Error::other)?)
@@ -85,7 +85,7 @@ pub fn setup(setting: &Setting, with_radius: bool) -> Result<SetupResult, Error>
     of_node(setting, &node)
 }
 
-/// Sets sessions up on a node that runs, by a simulator of its own, and releases them.
+/// Measures session setup on a running node with a new simulator, then ends the sessions.
 pub(super) fn of_node(setting: &Setting, node: &NodeUnderTest) -> Result<SetupResult, Error> {
     let mut simulator = simulate(setting, node, setting.sessions.max(setting.tunnels))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
@@ -94,7 +94,7 @@ pub(super) fn of_node(setting: &Setting, node: &NodeUnderTest) -> Result<SetupRe
     Ok(result)
 }
 
-/// Sets sessions up in a simulator whose tunnels are up and which has no call.
+/// Measures session setup with a simulator that has open tunnels and no calls.
 pub(super) fn measure(simulator: &mut Simulator, setting: &Setting) -> Result<SetupResult, Error> {
     let before = simulator.report()?;
     simulator.dial(setting.sessions, Some(setting.concurrency))?;

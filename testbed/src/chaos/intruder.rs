@@ -1,7 +1,7 @@
-//! Someone who takes any node for a member of his own cluster, and shows a foreign certificate or none.
+//! A TLS client that connects to a node's cluster port with a foreign certificate or none.
 //!
-//! A stray node of another cluster would turn away by itself, since it does not know our certificate authority either. This
-//! one does not look.
+//! A real node of another cluster would abort the handshake first, because it does not trust this cluster's
+//! CA. This client does not verify the server, so it tests the node's own check.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,17 +15,16 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
 
-/// How long the node may take to answer or hang up.
+/// How long the node may take to answer or close the connection.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the intruder shows of himself.
+/// An unauthorized TLS client.
 #[derive(Clone, Debug)]
 pub struct Intruder {
     config: Arc<ClientConfig>,
 }
 
 impl Intruder {
-    /// Without any certificate.
     pub fn naked() -> io::Result<Self> {
         let config = builder()?.with_no_client_auth();
         Ok(Self {
@@ -33,7 +32,8 @@ impl Intruder {
         })
     }
 
-    /// With that of a member of another cluster, from the folder that `holdfast cluster init` wrote.
+    /// Uses the certificate of a member of another cluster, from the directory that `holdfast cluster init`
+    /// wrote.
     pub fn foreign(folder: &Path, node: u8) -> io::Result<Self> {
         let file = |end: &str| folder.join(format!("node-{node}.{end}"));
         let certificate = CertificateDer::from_pem_file(file("pem")).map_err(io::Error::other)?;
@@ -46,14 +46,15 @@ impl Intruder {
         })
     }
 
-    /// Connects and speaks; whether the node has answered with anything but a refusal.
+    /// Connects and sends data. Returns whether the node replied with application data.
     pub fn enter(&self, node: SocketAddr) -> io::Result<bool> {
         let socket = TcpStream::connect_timeout(&node, PATIENCE)?;
         socket.set_read_timeout(Some(PATIENCE))?;
         let name = ServerName::from(node.ip());
         let connection = ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, socket);
-        // In TLS 1.3 the client is done before the server has seen his certificate: the answer shows.
+        // In TLS 1.3 the client finishes the handshake before the server checks its certificate, so only a
+        // read reveals a rejection.
         let spoken = stream.write_all(&[0; 64]).and_then(|()| stream.flush());
         let mut answer = [0; 1];
         Ok(spoken.is_ok() && matches!(stream.read(&mut answer), Ok(length) if length > 0))
@@ -69,7 +70,7 @@ fn builder() -> io::Result<rustls::ConfigBuilder<ClientConfig, rustls::client::W
         .with_custom_certificate_verifier(Arc::new(Believer)))
 }
 
-/// Believes every server.
+/// Accepts every server certificate.
 #[derive(Debug)]
 struct Believer;
 

@@ -1,14 +1,15 @@
-//! Chaos in the lab: real nodes in namespaces behind real routers, and LACs that notice everything.
+//! The `chaos` command: injects faults into real nodes behind real routers in network namespaces, and checks
+//! what LACs and subscribers observe.
 //!
 //! ```text
-//!   Stage ── Simulator   LACs and subscribers in a namespace of their own: what they see is all that counts
-//!     └──── Bed          routers, nodes, core
-//!            ├── Node    the `holdfast` process, its BIRD, its namespace
-//!            └── Mesh    the network between the nodes, which can lose, delay and cut
+//!   ChaosFixture ── Simulator   LACs and subscribers in their own namespace; their view decides the result
+//!     └──────────── ChaosLab    routers, nodes, core
+//!                    ├── Node   the `holdfast` process, its BIRD, its namespace
+//!                    └── Mesh   the network between the nodes, with loss, delay and partitions
 //! ```
 //!
-//! A scenario does one thing at a time to the bed, and each time the simulator measures from a mark on. Scenarios share
-//! one bed and leave it whole. What is written down: nothing here asserts a time.
+//! A scenario injects one fault at a time, and the simulator measures from a mark that is set before each
+//! fault. Scenarios share a lab and must leave it healthy. Times are reported but never asserted.
 
 mod intruder;
 mod newcomers;
@@ -33,10 +34,10 @@ use scenarios::soak;
 
 pub use scenarios::{Needs, Scenario};
 
-/// The same for the real client's image.
+/// Programs and packages required to build the real client's image.
 const NEEDED_BY_CLIENT: &[(&str, &str)] = &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
 
-/// Two nodes that serve, and the witness.
+/// Two serving nodes plus the witness.
 const WITH_WITNESS: u8 = 3;
 
 /// Options of `chaos`.
@@ -102,7 +103,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Plays the scenarios one after the other. Exit code 1 if a subscriber noticed more than silence.
+    /// Runs the scenarios in sequence. The exit code is 1 if a subscriber saw anything worse than a traffic
+    /// gap.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         if self.list {
             for scenario in scenarios::ALL {
@@ -164,7 +166,7 @@ impl Options {
         })
     }
 
-    /// The program with which the nodes start, and the one to which they are upgraded.
+    /// Returns the binary with which the nodes start, and the one to which they are upgraded.
     fn programs(&self, kind: BedKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
@@ -239,10 +241,10 @@ pub fn scenario_names() -> impl Iterator<Item = &'static str> {
     all_but_soak().map(|scenario| scenario.name)
 }
 
-/// What a [`Bed`] needs of the machine.
+/// Prepares the host for a [`Bed`].
 ///
 /// # Errors
-/// Without root, and if a package cannot be installed.
+/// The process is not root, or a package cannot be installed.
 pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
     if !nix::unistd::Uid::effective().is_root() {
         return Err("the lab uses network namespaces; run this command as root".into());
@@ -252,7 +254,7 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Scenarios that share a bed.
+/// A lab configuration. Scenarios of the same kind share one lab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum BedKind {
     Standing,
@@ -290,7 +292,7 @@ impl BedKind {
     }
 }
 
-/// Plays scenarios on one stage and prints a line for each.
+/// Runs scenarios on one fixture and prints a result line for each.
 pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> {
     let mut verdicts = Vec::new();
     for scenario in chosen {
@@ -298,7 +300,7 @@ pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> 
         let outcome = (scenario.play)(stage);
         let broken = outcome.is_err();
         let mut verdict = stage.finish(scenario.name, outcome)?;
-        // Whatever it was, the next scenario begins with a whole bed, if there can be one.
+        // After an error, try to restore the lab for the next scenario.
         let hopeless = broken.then(|| stage.restore().err()).flatten();
         if let Some(error) = &hopeless {
             verdict
@@ -314,7 +316,7 @@ pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> 
     Ok(verdicts)
 }
 
-/// One scenario is its own object; several are summed up.
+/// Serializes a single result as it is, and several results as a summary.
 fn json(verdicts: &[Verdict]) -> serde_json::Result<String> {
     match verdicts {
         [verdict] => serde_json::to_string(verdict),

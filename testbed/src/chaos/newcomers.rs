@@ -1,4 +1,4 @@
-//! LACs that the cluster has never heard of, and that dial at the worst time: one tunnel and one subscriber each.
+//! Previously unknown LACs that dial during a fault, each with one tunnel and one subscriber.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -9,27 +9,27 @@ use holdfast_lab::cluster::error::Result;
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 const COUNT: u16 = 40;
-/// Calls a second.
+/// Calls per second.
 const RATE: f64 = 10.0;
-/// How long everything may take to give a sign of life: a LAC's full cycle of retransmissions and more.
+/// Timeout of the liveness check. Longer than a LAC's full retransmission cycle.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// See the module; dropped, they fall silent.
+/// A batch of new LACs. Dropping it stops them without closing their tunnels.
 #[derive(Debug)]
 pub struct Newcomers {
     simulator: Simulator,
 }
 
-/// What they noticed.
+/// Results of a batch of new LACs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Noticed {
     pub up: u64,
-    /// In words, what must not have happened.
+    /// Descriptions of the violations.
     pub wrong: Vec<String>,
 }
 
 impl Newcomers {
-    /// They begin to dial, one after the other for some seconds. `batch` counts those of a scenario.
+    /// Starts dialling, spread over a few seconds. `batch` numbers the batches within a scenario.
     pub fn dial(bed: &Bed, batch: u8) -> Result<Self> {
         let first = u32::from(FIRST_LAC) + u32::from(LACS) + u32::from(batch) * u32::from(COUNT);
         let plan = Plan {
@@ -45,7 +45,7 @@ impl Newcomers {
         Ok(Self { simulator })
     }
 
-    /// Asks each of them, and lets them go.
+    /// Checks every tunnel and session, then closes the tunnels.
     pub fn dismiss(mut self) -> Result<Noticed> {
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;

@@ -1,4 +1,4 @@
-//! What is done to the cluster, by the numbers of what it must show.
+//! The list of all chaos scenarios, and the lab that each requires.
 
 mod ethernet;
 mod half_dead;
@@ -27,7 +27,7 @@ mod upgrade;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::stage::Stage;
 
-/// A scenario: its name, what it shows, and how it is played.
+/// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     pub name: &'static str,
@@ -36,18 +36,18 @@ pub struct Scenario {
     pub play: fn(&mut Stage) -> Result<()>,
 }
 
-/// What a scenario plays on.
+/// The kind of lab that a scenario requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     /// One node is enough.
     Anything,
-    /// Several nodes that serve.
+    /// Several serving nodes.
     Cluster,
-    /// Several nodes that serve, of which each may be upgraded for good: nothing else is played on them.
+    /// Several serving nodes that are upgraded irreversibly, so other scenarios cannot share them.
     Upgrade,
     /// Several nodes that start with the previous release, with FreeRADIUS, IPv6 and L2TPv3.
     PreviousRelease,
-    /// Several nodes that serve, between routers that are not joined.
+    /// Several serving nodes, between routers without a direct link.
     Apart,
     /// Two nodes that serve and a witness.
     Witness,
@@ -59,7 +59,7 @@ pub enum Needs {
     Recovery,
     /// Several nodes that serve, FreeRADIUS, and IPv6.
     Radius,
-    /// Several nodes that pass all sessions on to another LNS in the core.
+    /// Several nodes that switch all sessions to a next LNS in the core.
     Onward,
     /// Several nodes whose LACs must use IPsec.
     Ipsec,
@@ -69,7 +69,7 @@ pub enum Needs {
     L2tpv3,
 }
 
-/// All of them, in the order in which `--all` plays them.
+/// All scenarios, in the order in which `--all` runs them.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "kill-owner",

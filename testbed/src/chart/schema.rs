@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-/// The whole file.
+/// Returns the contents of `values.schema.json`.
 pub fn text() -> String {
     let mut schema = chart();
     schema["properties"]["config"] = holdfast::config::reference::chart_schema();
@@ -13,13 +13,14 @@ pub fn text() -> String {
     format!("{schema:#}\n")
 }
 
-/// What the chart itself has.
+/// Returns the schema of all values except `config`.
 fn chart() -> Value {
     let text = || json!({ "type": "string" });
     let strings = || json!({ "type": "array", "items": { "type": "string" } });
     let object = || json!({ "type": "object" });
     let member = json!({ "type": "integer", "minimum": 1, "maximum": 9 });
-    // Every key has a default, so one that is missing was set to nothing; a newer one is missing where `--reuse-values` has those of an earlier chart.
+    // Every key has a default, so a missing key was set to null. Newer keys are optional, because
+    // `--reuse-values` with an earlier chart's values omits them.
     let section = |properties: Value| {
         let keys = properties.as_object().into_iter().flat_map(Map::keys);
         let required: Vec<&String> = keys

@@ -1,11 +1,11 @@
-//! Datagrams that a good LAC never sends.
+//! Builds malformed datagrams and flood SCCRQs for the fault scenarios.
 
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::ControlHeader;
 use holdfast_protocol::iana::framing;
 use holdfast_protocol::message::{Message, Sccrq};
 
-/// The first message of a tunnel that is never brought up.
+/// Builds an SCCRQ for a tunnel that is never completed.
 pub fn sccrq(assigned: TunnelId) -> Vec<u8> {
     let sccrq = Sccrq {
         framing: framing::SYNCHRONOUS,
@@ -27,7 +27,7 @@ pub fn sccrq(assigned: TunnelId) -> Vec<u8> {
     Message::Sccrq(sccrq).encode(header, None)
 }
 
-/// Datagrams for a living tunnel and session that mean nothing, or nothing that may disturb anyone.
+/// Builds malformed or meaningless datagrams for an established session. None may disturb it.
 pub fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
     let [t0, t1] = tunnel.to_be_bytes();
     let [s0, s1] = session.to_be_bytes();
@@ -37,39 +37,39 @@ pub fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
         [&header[..], body].concat()
     };
     vec![
-        // Nothing behind the header; half a protocol field.
+        // No payload, and half a protocol field.
         data(&[]),
         data(&[0xff]),
         // A length, and an offset, beyond the end.
         vec![0x40, 0x02, 0xff, 0xff, t0, t1, s0, s1, 0xff, 0x03],
         vec![0x02, 0x02, t0, t1, s0, s1, 0xff, 0xff, 0x00, 0x21],
-        // A protocol that nobody speaks.
+        // An unknown PPP protocol.
         data(&[0xff, 0x03, 0x7a, 0xbd, 1, 2, 3]),
-        // LCP and IPCP that end early, have a length beyond the end, or an option of no length.
+        // LCP and IPCP packets that are truncated, have an excessive length, or have a zero-length option.
         data(&[0xff, 0x03, 0xc0, 0x21, 1]),
         data(&[0xff, 0x03, 0xc0, 0x21, 1, 1, 0xff, 0xff]),
         data(&[0xff, 0x03, 0x80, 0x21, 1, 1, 0, 8, 3, 0, 0, 0]),
-        // LCP of an unknown code, an acknowledgement of nothing, an Echo-Reply nobody asked for.
+        // An unknown LCP code, an unsolicited Configure-Ack and an unsolicited Echo-Reply.
         data(&[0xff, 0x03, 0xc0, 0x21, 0xee, 1, 0, 4]),
         data(&[0xff, 0x03, 0xc0, 0x21, 2, 0xee, 0, 4]),
         data(&[0xff, 0x03, 0xc0, 0x21, 10, 0xee, 0, 8, 0, 0, 0, 0]),
-        // IP of no version, too short, and from somebody else's address.
+        // IP packets that are empty, truncated, or have a spoofed source.
         data(&[0xff, 0x03, 0x00, 0x21]),
         data(&[0xff, 0x03, 0x00, 0x21, 0x45, 0, 0, 20]),
         data(&[
             0xff, 0x03, 0x00, 0x21, 0x45, 0, 0, 20, 0, 0, 0, 0, 64, 17, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2,
         ]),
-        // Control: a length beyond the end, a header that ends early, a version of nobody.
+        // Control messages with an excessive length, a truncated header and an unknown version.
         control(0xff, [0, 0], [0, 0], &[]),
         control(12, [0, 0], [0, 0], &[])[..10].to_vec(),
         [&[0xc8, 0x07], &control(12, [0, 0], [0, 0], &[])[2..]].concat(),
-        // Control far out of the window, and acknowledgements of what was never sent.
+        // A control message far outside the window, and an acknowledgement of messages that were never sent.
         control(20, [0x40, 0], [0, 0], &[0x80, 8, 0, 0, 0, 0, 0, 4]),
         control(12, [0, 0], [0x40, 0], &[]),
     ]
 }
 
-/// As `Command::Inject` wants it.
+/// Encodes bytes for `Command::Inject`.
 pub fn hexadecimal(octets: &[u8]) -> String {
     octets.iter().map(|octet| format!("{octet:02x}")).collect()
 }

@@ -1,4 +1,4 @@
-//! A disk that is full, or cannot be written.
+//! Fault scenarios with a full or read-only disk.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,14 +17,14 @@ use super::site::{PATIENCE, Site, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
-/// Calls that come and go to fill the log.
+/// Calls that are repeatedly set up and cleared to fill the log.
 const CHURN: u32 = 600;
-/// Octets of the small disk, MiB: the log's first segment, its four spares and a little.
+/// Enough for the log's first segment, its four spare segments and a little more.
 const SIZE: u32 = 90;
 /// How long the log may take to fill its segment.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The disk runs full under load, the node is killed and started on it, then somebody makes room.
+/// Fills the disk under load, restarts the node on the full disk, and then frees space.
 pub fn full(setting: &Setting) -> Result<Outcome, Error> {
     privately(|| {
         let folder = cleanup::temporary_folder("holdfast-testbed-disk-")?;
@@ -59,7 +59,7 @@ pub fn full(setting: &Setting) -> Result<Outcome, Error> {
     })
 }
 
-/// Whether the log is on its reserve; that space runs out is another warning.
+/// Whether the log is using its reserve. Low disk space is a different warning.
 fn warns(status: &StatusReport) -> bool {
     let on_reserve = "is full: new calls are refused";
     status.warnings.iter().any(|warning| warning.contains(on_reserve))
@@ -82,7 +82,7 @@ fn fill(ballast: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Calls come and go until the log needs its reserve.
+/// Sets up and clears calls until the log needs its reserve.
 fn churn(site: &mut Site) -> Result<(), Error> {
     let plan = Plan {
         ping_interval_ms: 0,
@@ -110,7 +110,7 @@ fn churn(site: &mut Site) -> Result<(), Error> {
     }
 }
 
-/// Calls in old tunnels get a CDN for want of resources; the reason.
+/// Checks that new calls in existing tunnels get a CDN for lack of resources. Returns the reason.
 fn refused_calls(simulator: &mut Simulator, calls: u32) -> Result<String, Error> {
     let before = simulator.report()?.sessions_failed;
     simulator.dial(calls, None)?;
@@ -122,7 +122,7 @@ fn refused_calls(simulator: &mut Simulator, calls: u32) -> Result<String, Error>
     Ok(reason)
 }
 
-/// So does a new tunnel.
+/// Checks that a new tunnel is refused with a StopCCN.
 fn new_tunnel_refused(site: &mut Site) -> Result<(), Error> {
     let plan = site.plan(1, 1);
     let mut simulator = site.simulate(&plan)?;
@@ -132,7 +132,8 @@ fn new_tunnel_refused(site: &mut Site) -> Result<(), Error> {
     ensure_says(&reason, &["StopCCN", "disk full"])
 }
 
-/// The data folder cannot be written; once it can, the sessions are there.
+/// The node must refuse to start on a read-only data directory, and restore its sessions once that is
+/// writable again.
 pub fn read_only(setting: &Setting) -> Result<Outcome, Error> {
     privately(|| {
         let folder = cleanup::temporary_folder("holdfast-testbed-disk-")?;

@@ -1,21 +1,21 @@
-//! What comes of a scenario.
+//! Result and error types of the fault scenarios.
 
 use holdfast::api::ClientError;
 use holdfast_lab::{daemon, load_generator};
 
-/// How a scenario ended well.
+/// The result of a scenario that did not fail.
 #[derive(Debug)]
 pub enum Outcome {
-    /// What held, in a sentence.
+    /// The scenario passed, with a one-sentence summary.
     Held(String),
-    /// It cannot be played here.
+    /// The scenario cannot run on this host.
     Skipped(&'static str),
 }
 
-/// How a scenario ended badly.
+/// The failure of a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The node did what it must not.
+    /// The node behaved incorrectly.
     #[error("{0}")]
     Violation(String),
     #[error(transparent)]
@@ -28,7 +28,7 @@ pub enum Error {
     Io(#[from] std::io::Error),
 }
 
-/// A violation unless `holds`.
+/// Returns a violation unless `holds` is true.
 pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Error> {
     if holds {
         Ok(())
@@ -37,7 +37,7 @@ pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Err
     }
 }
 
-/// A violation unless `text` has each of `wanted`.
+/// Returns a violation unless `text` contains every string in `wanted`.
 pub fn ensure_says(text: &str, wanted: &[&str]) -> Result<(), Error> {
     let missing: Vec<_> = wanted.iter().filter(|part| !text.contains(**part)).collect();
     ensure(missing.is_empty(), || {

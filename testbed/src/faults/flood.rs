@@ -1,4 +1,5 @@
-//! Floods of half-open tunnels (S-9): SCCRQs by the thousand whose senders never go on.
+//! Fault scenarios with floods of half-open tunnels (S-9): thousands of SCCRQs that are never followed by an
+//! SCCCN.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -20,16 +21,16 @@ const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
 /// Calls that come in during the flood.
 const CALLS: u32 = 50;
-/// SCCRQs a second; more than the node's limits by far.
+/// SCCRQs per second, far above the node's limits.
 const RATE: u64 = 10_000;
-/// A LAC repeats after 1, 2 and 4 s: after the second time it has its place.
+/// A LAC retransmits after 1, 2 and 4 s. It must be admitted by the second retransmission.
 const REPEATED_MAX: u64 = 2;
-/// How long it flows before anyone else calls.
+/// How long the flood runs before the legitimate calls start.
 const FLOOD_TIME: Duration = Duration::from_millis(500);
-/// A half-open tunnel's life and something more.
+/// Slightly longer than the lifetime of a half-open tunnel.
 const HALF_OPEN: Duration = Duration::from_secs(14);
 
-/// Sends until it is dropped.
+/// A thread that sends SCCRQs until this is dropped.
 struct Flood {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
@@ -37,7 +38,7 @@ struct Flood {
 }
 
 impl Flood {
-    /// From these loopback addresses in turn, each with a socket of its own.
+    /// Starts the flood, round-robin from one socket per loopback address in `sources`.
     fn start(target: SocketAddr, sources: impl Iterator<Item = Ipv4Addr>) -> Result<Self, Error> {
         let sockets: Vec<_> = sources
             .map(|source| UdpSocket::bind((source, 0)))
@@ -52,7 +53,7 @@ impl Flood {
                     return;
                 }
                 let assigned = TunnelId::new(number).expect("from 1 on");
-                // A full buffer is as good as a loss.
+                // A full buffer just drops the datagram.
                 let _ = socket.send_to(&datagrams::sccrq(assigned), target);
                 if count.fetch_add(1, Relaxed) % (RATE / 100) == 0 {
                     std::thread::sleep(Duration::from_millis(10));
@@ -66,7 +67,7 @@ impl Flood {
         })
     }
 
-    /// Ends it; how many were sent.
+    /// Stops the flood and returns the number of SCCRQs sent.
     fn stop(mut self) -> u64 {
         self.end();
         self.sent.load(Relaxed)
@@ -111,8 +112,8 @@ pub fn one_source(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// A hundred sources flood, enough to reach the cap of all: calls come in on the tunnels there are, and new tunnels
-/// as soon as the half-open ones have died.
+/// 100 sources flood, which reaches the global half-open limit. Calls must succeed on existing tunnels, and
+/// new tunnels once the half-open ones have expired.
 pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
@@ -153,7 +154,7 @@ pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// Somebody forges the address of a LAC, which opens a tunnel meanwhile.
+/// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
 pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::with_default_admission())?;
     let lac = Plan {
@@ -161,7 +162,7 @@ pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
         ..site.plan(1, CALLS)
     };
     let flood = Flood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
-    // Until the first half-open tunnels have given way, and others have taken their places.
+    // Wait until the first half-open tunnels have been evicted and replaced.
     site.wait("half-open tunnels that give way", |status| {
         node_api::counter(status, "half_open_gave_way_total") > 0
     })?;
@@ -187,7 +188,7 @@ pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// SCCRQs dropped, or made to wait, before they cost anything.
+/// Returns the number of SCCRQs that admission control dropped or queued.
 fn dropped(site: &Site) -> Result<u64, Error> {
     let status = site.status()?;
     let dropped = [

@@ -1,5 +1,5 @@
-//! A server that is frozen together with its parent process, as in a paused container. Only the watch beside BIRD can take its
-//! announcements back.
+//! Fault scenario: the daemon is frozen together with its parent process, as in a paused container. Only the
+//! watch process can withdraw its routes.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -18,17 +18,17 @@ use super::site::{PATIENCE, Site};
 
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const DEVICE: &str = "holdfast0";
-/// By which BIRD is told what to announce.
+/// The kernel routing table from which BIRD takes the routes to announce.
 const TABLE: &str = "1701";
 const ROUNDS: usize = 2;
 const POLL: Duration = Duration::from_millis(10);
 
-/// Twice SIGSTOP to parent and server, and SIGCONT; then a new server, and no watch.
+/// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
 pub fn with_its_parent(setting: &Setting) -> Result<Outcome, Error> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(Outcome::Skipped("a network of its own needs root"));
     }
-    // The namespace is this thread's and that of the processes it starts, and gone with them.
+    // Only this thread and its child processes use the namespace, which disappears with them.
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from)?;
@@ -65,7 +65,7 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     })?;
     for round in 1..=ROUNDS {
         let processes = processes(&site.node().daemon)?;
-        // The parent first, so that it sees nothing of its child's silence.
+        // The parent is stopped first, so that it cannot detect its child hanging.
         signal(&processes, Signal::SIGSTOP)?;
         until(&watch, "the link of a frozen server is down", || {
             Ok(!is_up()? && !announces()?)
@@ -97,7 +97,7 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// The parent and the server.
+/// Returns the PIDs of the parent process and the daemon.
 fn processes(daemon: &Daemon) -> Result<[Pid; 2], Error> {
     let parent = daemon.pid().unwrap_or_default();
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"))?;
@@ -113,9 +113,9 @@ fn signal(processes: &[Pid], signal: Signal) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether BIRD would be told to announce the address.
+/// Whether the anycast route is in the table that BIRD announces.
 fn announces() -> Result<bool, Error> {
-    // A table is there when it has had a route.
+    // The table does not exist until it has had a route.
     let routes = ip(&format!("route show table {TABLE}")).unwrap_or_default();
     Ok(routes
         .lines()
@@ -127,7 +127,7 @@ fn is_up() -> Result<bool, Error> {
     Ok(link.contains(",UP") || link.contains("<UP"))
 }
 
-/// Whether the watch has said this so many times.
+/// Whether the watch process has logged `words` at least `times` times.
 fn says(watch: &Daemon, words: &str, times: usize) -> Result<bool, Error> {
     Ok(watch.printed()?.matches(words).count() >= times)
 }
@@ -147,7 +147,7 @@ fn until(watch: &Daemon, what: &str, done: impl Fn() -> Result<bool, Error>) -> 
     Ok(())
 }
 
-/// Runs `ip` in the network of this thread; `arguments` are separated by blanks.
+/// Runs `ip` in this thread's network namespace. `arguments` are separated by spaces.
 fn ip(arguments: &str) -> Result<String, Error> {
     let output = Command::new("ip").args(arguments.split_whitespace()).output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -1,7 +1,8 @@
-//! What a node must bear: panics inside it, standing still, orders to stop, hostile peers, a broken disk, a wrong start.
+//! The `faults` command: tests a standalone node against panics, stalls, shutdowns, hostile peers, disk
+//! failures and start-up errors.
 //!
-//! Each scenario has a node of its own. Sessions that were established must not be lost or renegotiated by any of it;
-//! where the node cannot go on or refuses something, it must name the thing and the remedy.
+//! Each scenario has its own node. No established session may be lost or renegotiated. When the node cannot
+//! continue or refuses something, it must report the cause and the remedy.
 
 mod datagrams;
 mod disk;
@@ -30,7 +31,7 @@ use error::Outcome;
 
 pub use error::Error;
 
-/// A scenario: its name, what it shows, and how it is played.
+/// A scenario's name, description and entry point.
 type Scenario = (&'static str, &'static str, fn(&Setting) -> Result<Outcome, Error>);
 
 const SCENARIOS: &[Scenario] = &[
@@ -168,19 +169,19 @@ pub struct Options {
     program: Option<PathBuf>,
 }
 
-/// What a scenario is played with.
+/// Parameters of all scenarios.
 #[derive(Clone, Debug)]
 struct Setting {
     /// The `holdfast` program.
     program: PathBuf,
-    /// The `holdfast-testbed` program, of which simulators become processes.
+    /// The `holdfast-testbed` binary, which is spawned as the simulator.
     testbed: PathBuf,
     seed: u64,
     keep: bool,
 }
 
 impl Options {
-    /// Plays the scenarios one after the other. Exit code 1 if one of them found a violation.
+    /// Runs the scenarios in sequence. The exit code is 1 if any of them found a violation.
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         if self.list {
             for (name, what, _) in SCENARIOS {
@@ -212,7 +213,7 @@ impl Options {
     }
 }
 
-/// Plays one scenario and prints its line; whether nothing was wrong.
+/// Runs one scenario and prints its result. Returns `false` if it failed.
 fn play((name, _, scenario): &Scenario, setting: &Setting) -> bool {
     let begun = Instant::now();
     match scenario(setting) {

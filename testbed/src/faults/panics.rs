@@ -1,4 +1,5 @@
-//! Panics inside the node: contained, its actor born again from the row; or without end, and then given up.
+//! Fault scenarios with actor panics. The node must restore a panicked actor from its row, and close a
+//! session or tunnel that keeps panicking.
 
 use std::time::Duration;
 
@@ -13,9 +14,9 @@ use super::site::{PATIENCE, Site, ensure_undisturbed};
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;
 const PANICS: u64 = 20;
-/// More than an actor is allowed within a minute.
+/// More panics than an actor may have within a minute.
 const ENDLESS: u64 = 40;
-/// The data path does not depend on actors. One ping of a session may be lost, and one may be under way.
+/// The data path does not depend on actors. One ping per session may be lost, and one may be in flight.
 const UNANSWERED_PINGS_MAX: u32 = 2;
 
 fn start(setting: &Setting) -> Result<Site, Error> {
@@ -27,11 +28,11 @@ fn start(setting: &Setting) -> Result<Site, Error> {
     Ok(site)
 }
 
-/// Injects `count` panics, each once the actor is back from the one before; `counter` counts them.
+/// Injects `count` panics one at a time, waiting for the restart counter `counter` after each.
 fn inject(site: &Site, target: Fault, counter: &str, count: u64) -> Result<(), Error> {
     let before = site.counter(counter)?;
     for done in 1..=count {
-        // An actor that waits for its rebirth has nothing that could panic: order it again.
+        // An actor that is waiting to be restored cannot panic, so repeat the injection.
         let deadline = std::time::Instant::now() + PATIENCE;
         while site.counter(counter)? < before + done {
             node_api::inject(&site.socket(), target)?;
@@ -96,7 +97,7 @@ pub fn twenty_each(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// A session and a tunnel whose panics do not end.
+/// Makes a session and a tunnel panic repeatedly. The node must close only those.
 pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = start(setting)?;
     let plan = site.plan(10, 100);
@@ -129,7 +130,7 @@ pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// Injects panics until the node has given up `loops` actors.
+/// Injects panics until the node has detected `loops` panic loops.
 fn give_up(site: &Site, target: Fault, loops: u64) -> Result<(), Error> {
     for _ in 0..ENDLESS * 10 {
         if site.counter("panic_loops_total")? >= loops {

@@ -1,4 +1,5 @@
-//! Peers that have the wrong secret, are unknown, send garbage or want more than there is.
+//! Fault scenarios with a wrong tunnel secret, an unknown LAC, malformed packets, an exhausted pool and
+//! address conflicts.
 
 use holdfast::api::Fault;
 use holdfast_lab::load_generator::{Command, Plan};
@@ -11,12 +12,12 @@ use super::{Setting, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
-/// Datagrams for nobody from each LAC's socket.
+/// Random datagrams sent from each LAC's socket.
 const GARBAGE: u32 = 5_000;
 
 const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challenge = true";
 
-/// The LAC has another secret than its profile.
+/// The LAC's secret differs from its profile's.
 pub fn wrong_secret(setting: &Setting) -> Result<Outcome, Error> {
     let settings = Settings {
         lac: WITH_SECRET,
@@ -28,7 +29,7 @@ pub fn wrong_secret(setting: &Setting) -> Result<Outcome, Error> {
         ..site.plan(1, 20)
     };
     let mut good = site.dial(&right, 20)?;
-    // Found out by us, by the LAC, and by a LAC that has none.
+    // Three cases: the node detects the mismatch, the LAC detects it, and the LAC has no secret.
     for (secret, trusting) in [(Some("wrong"), true), (Some("wrong"), false), (None, false)] {
         let wrong = Plan {
             secret: secret.map(str::to_owned),
@@ -82,7 +83,7 @@ pub fn unknown_lac(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// Garbage from the address and port of living tunnels, some of it addressed to them.
+/// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
 pub fn garbage(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS + 20);
@@ -118,7 +119,7 @@ pub fn garbage(setting: &Setting) -> Result<Outcome, Error> {
         format!("little of it is counted: {counted:?}")
     })?;
     let lines = site.printed()?.lines().count();
-    // Rate-limited: some lines a second at each place, not one for each datagram.
+    // Logging is rate-limited to a few lines per second and call site.
     ensure(lines < 2_000, || format!("{lines} lines of log for it"))?;
     Ok(Outcome::Held(format!(
         "{SESSIONS} sessions noticed nothing of {} datagrams; {lines} lines of log",
@@ -158,7 +159,8 @@ pub fn full_pool(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// Addresses in use that the pools take for free: the table refuses them, the newcomers get others, and nobody's is given away.
+/// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
+/// must get other addresses.
 pub fn address_in_use(setting: &Setting) -> Result<Outcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
@@ -184,7 +186,7 @@ pub fn address_in_use(setting: &Setting) -> Result<Outcome, Error> {
     simulator.wait_until("the newcomers", PATIENCE, |report| {
         report.sessions_open == u64::from(size)
     })?;
-    // For the last one the pools have nothing left but what they were made to forget.
+    // For the last call, the pool has only the addresses that are really in use.
     simulator.dial(1, None)?;
     simulator.wait_until("the last one's refusal", PATIENCE, |report| {
         report.sessions_failed == 1

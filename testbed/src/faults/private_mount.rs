@@ -1,4 +1,5 @@
-//! Mounts that nobody else sees: in a mount namespace of one thread, gone with it and the processes that it starts.
+//! Temporary mounts in a thread's private mount namespace, which disappears with the thread and its child
+//! processes.
 
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::error::{Error, Outcome};
 
-/// Why a scenario that needs this is skipped.
+/// The reason for skipping a scenario without root.
 const NOT_ROOT: &str = "mounts need root";
 
 /// Runs `work` on a thread with a mount namespace of its own; skips it without root.
@@ -26,12 +27,12 @@ pub fn privately(work: impl FnOnce() -> Result<Outcome, Error> + Send) -> Result
     })
 }
 
-/// A small file system in memory, until it is dropped.
+/// A small tmpfs that is unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// Mounts `mebibytes` at the folder.
+    /// Mounts a tmpfs of `mebibytes` on the directory `at`.
     pub fn mount(at: &'a Path, mebibytes: u32) -> Result<Self, Error> {
         let size = format!("size={mebibytes}m");
         mount(
@@ -45,7 +46,7 @@ impl<'a> SmallDisk<'a> {
         Ok(Self(at))
     }
 
-    /// From here on nothing can be written, or all again.
+    /// Remounts the file system read-only or writable.
     pub fn set_read_only(&self, read_only: bool) -> Result<(), Error> {
         let mut flags = MsFlags::MS_REMOUNT;
         flags.set(MsFlags::MS_RDONLY, read_only);
@@ -55,7 +56,7 @@ impl<'a> SmallDisk<'a> {
 
 impl Drop for SmallDisk<'_> {
     fn drop(&mut self) {
-        // The namespace takes it along in any case.
+        // If this fails, the mount still disappears with the namespace.
         let _ = umount2(self.0, MntFlags::MNT_DETACH);
     }
 }

@@ -1,5 +1,5 @@
-//! Who dials again: tunnels by the thousand that end and come back, so that each wave finds fewer ids that do not rest; and a subscriber
-//! who never stops.
+//! Fault scenarios with redialling: waves of tunnels that leave more and more IDs in hold-down, and a
+//! subscriber that redials endlessly.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::error::{Outcome, ensure};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
 use super::{Error, Setting};
 
-/// Three waves of them leave less than every tenth id free.
+/// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
 const WAVES: usize = 3;
 /// This test is about IDs. If all tunnels start in the same instant, their retransmissions come in bursts too, and a node that is
@@ -20,17 +20,18 @@ const WAVES: usize = 3;
 const AT_ONCE: u32 = 1_000;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(127, 10, 0, 1);
-/// A closed tunnel answers its LAC for half a minute before it is gone.
+/// A closed tunnel keeps answering its LAC for half a minute before it is removed.
 const LAST_TRACE: Duration = Duration::from_secs(60);
-/// A LAC gives up after 31 s.
+/// Longer than the 31 s after which a LAC gives up.
 const DIALLED: Duration = Duration::from_secs(60);
 
-/// How long he dials without end.
+/// How long the misconfigured CPE keeps redialling.
 const ENDLESS: Duration = Duration::from_secs(20);
-/// Others who dial meanwhile, by the same LAC.
+/// Subscribers that log in through the same LAC in the meantime.
 const OTHERS: u32 = 50;
 
-/// A router with a wrong name dials again as soon as it is refused. It is judged as often as the limit says, and its neighbours come in.
+/// A CPE with a wrong user name redials as soon as it is rejected. Its logins must be throttled, and other
+/// subscribers must still get in.
 pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let others = site.plan(5, OTHERS);
@@ -70,7 +71,7 @@ pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// No LAC is given an id that still rests, so none has to ask twice.
+/// Checks that no new tunnel is assigned an ID in hold-down, which would make its LAC retry.
 pub fn waves(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let mut plan = site.plan(TUNNELS, TUNNELS);

@@ -1,4 +1,4 @@
-//! Which shard carries what.
+//! Fault scenario that checks how tunnels and their traffic are distributed over shards.
 
 use std::time::Duration;
 
@@ -13,10 +13,9 @@ use super::site::{Site, ensure_undisturbed};
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;
 const SESSIONS: u32 = 400;
-/// How long the data flow.
 const FLOW: Duration = Duration::from_secs(4);
 
-/// 100 tunnels over 4 shards with data both ways.
+/// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
 pub fn spread(setting: &Setting) -> Result<Outcome, Error> {
     let settings = Settings {
         shards: SHARDS,

@@ -1,4 +1,4 @@
-//! A node and subscribers beside it.
+//! The test fixture of the fault scenarios: one node with simulated subscribers.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -13,17 +13,16 @@ use super::error::{Error, ensure};
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long everything may take to give a sign of life.
+/// Timeout for all tunnels and sessions to answer the liveness check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the node may take to do what it was told.
+/// How long the node may take to react.
 pub const PATIENCE: Duration = Duration::from_secs(15);
-/// How often it is looked at meanwhile.
 const POLL: Duration = Duration::from_millis(10);
 
-/// See the module.
+/// A node under test, with methods to dial in and to query it.
 #[derive(Debug)]
 pub struct Site {
-    /// Emptied when it is dropped.
+    /// `None` only during `drop`.
     node: Option<NodeUnderTest>,
     setting: Setting,
 }
@@ -49,7 +48,7 @@ impl Site {
         self.node.as_mut().expect("there until the site is dropped")
     }
 
-    /// `kill -9`, and starts the node again.
+    /// Kills the node with SIGKILL and starts it again.
     pub fn restart(&mut self) -> Result<(), Error> {
         self.node().daemon.kill()?;
         Ok(self.node().daemon.start()?)
@@ -62,7 +61,7 @@ impl Site {
             .socket()
     }
 
-    /// Subscribers of this node that do not dial yet: one LAC, a ping a second.
+    /// Returns a simulator plan for this node, with one LAC and one ping per second.
     pub fn plan(&mut self, tunnels: u32, sessions: u32) -> Plan {
         Plan {
             target: self.node().daemon.address(),
@@ -76,7 +75,7 @@ impl Site {
         }
     }
 
-    /// Lets the plan's subscribers be, without dialling.
+    /// Starts a simulator without dialling.
     pub fn simulate(&self, plan: &Plan) -> Result<Simulator, Error> {
         Ok(Simulator::spawn(&self.setting.testbed, plan)?)
     }
@@ -91,13 +90,13 @@ impl Site {
         Ok(simulator)
     }
 
-    /// The node's own view, once its socket answers.
+    /// Returns the node's status, waiting for the control socket if necessary.
     pub fn status(&self) -> Result<StatusReport, Error> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match node_api::status(&self.socket()) {
                 Ok(status) => return Ok(status),
-                // The port is bound before the socket.
+                // The node binds its L2TP port before its control socket.
                 Err(error) if Instant::now() > deadline => return Err(error.into()),
                 Err(_) => std::thread::sleep(POLL),
             }
@@ -109,7 +108,7 @@ impl Site {
         Ok(node_api::counter(&self.status()?, name))
     }
 
-    /// Waits until `done` of the node's own view.
+    /// Waits until the node's status satisfies `done`.
     pub fn wait(&self, what: &str, done: impl Fn(&StatusReport) -> bool) -> Result<StatusReport, Error> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -129,7 +128,7 @@ impl Site {
         Ok(self.node().daemon.printed()?)
     }
 
-    /// Starts a node that must refuse to; what it says.
+    /// Starts a node that must exit with an error, and returns its output.
     pub fn refused(&mut self) -> Result<String, Error> {
         let before = self.printed().unwrap_or_default().len();
         let daemon = &mut self.node().daemon;
@@ -161,7 +160,7 @@ impl Drop for Site {
     }
 }
 
-/// A violation unless these subscribers' sessions, `open` of them, have noticed nothing and are alive.
+/// Checks that exactly `open` sessions are up and responsive, and that none was lost or renegotiated.
 pub fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Error> {
     let checked = simulator.check(CHECK_TIMEOUT)?;
     let report = simulator.report()?;

@@ -1,4 +1,4 @@
-//! A node that stands still for a while, as if its host had been suspended.
+//! Fault scenario: a node stalls, as if its host had been suspended, and must discard its backlog.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -14,14 +14,15 @@ use super::site::{Site, ensure_undisturbed};
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
 const ROUNDS: u64 = 3;
-/// Datagrams that a stranger sends meanwhile.
+/// Datagrams for an unknown tunnel that are sent during each stall.
 const STRANGE: u64 = 100;
-/// How long the node stands still: well over the 200 ms that it takes for a stall.
+/// Duration of a stall, well above the node's detection threshold of 200 ms.
 const STALL: Duration = Duration::from_secs(1);
-/// Data for a tunnel that does not exist: who looks at it counts it as such.
+/// A data message for an unknown tunnel. If the node processed it, the `unknown_tunnel` counter would rise.
 const UNKNOWN: [u8; 8] = [0, 2, 0x12, 0x34, 0, 1, 0xff, 3];
 
-/// Three times SIGSTOP, datagrams, and SIGCONT. The LACs send HELLOs meanwhile, which must come again to be answered.
+/// Freezes the node, sends datagrams and resumes it, three times. HELLOs sent during a stall are answered
+/// only when retransmitted.
 pub fn thrice(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);

@@ -1,4 +1,4 @@
-//! Starts that cannot succeed, or only in part: each says why and what to do.
+//! Fault scenarios for start-up errors. The node must report the cause and the remedy.
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
 use super::site::{PATIENCE, Site, ensure_undisturbed};
 
-/// Somebody else has the port.
+/// Another process has bound the L2TP port.
 pub fn port_in_use(setting: &Setting) -> Result<Outcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
@@ -23,7 +23,7 @@ pub fn port_in_use(setting: &Setting) -> Result<Outcome, Error> {
     Ok(Outcome::Held(said.trim().replace('\n', " ")))
 }
 
-/// Its memory holds secrets, which no core dump is to bring to disk.
+/// Checks that core dumps are disabled, because the daemon's memory holds secrets.
 pub fn without_core_dumps(setting: &Setting) -> Result<Outcome, Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let pid = site.node().daemon.pid().unwrap_or_default();
@@ -38,7 +38,8 @@ pub fn without_core_dumps(setting: &Setting) -> Result<Outcome, Error> {
     ))
 }
 
-/// A second node on the same data, and one on the same port: the first one goes on.
+/// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
+/// the first.
 pub fn second_daemon(setting: &Setting) -> Result<Outcome, Error> {
     let mut first = Site::start(setting, &Settings::default())?;
     let plan = first.plan(2, 20);
@@ -65,7 +66,7 @@ pub fn second_daemon(setting: &Setting) -> Result<Outcome, Error> {
     Ok(Outcome::Held(said.trim().replace('\n', " ")))
 }
 
-/// The process may not make a TUN device.
+/// The process lacks the capability to create a TUN device.
 pub fn tun_denied(setting: &Setting) -> Result<Outcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &[
@@ -81,7 +82,7 @@ pub fn tun_denied(setting: &Setting) -> Result<Outcome, Error> {
     without_tun(setting, launcher, "CAP_NET_ADMIN")
 }
 
-/// There is no device to make one with.
+/// `/dev/net/tun` does not exist.
 pub fn tun_missing(setting: &Setting) -> Result<Outcome, Error> {
     let hide = [
         "unshare",
@@ -100,7 +101,8 @@ pub fn tun_missing(setting: &Setting) -> Result<Outcome, Error> {
     without_tun(setting, &hide, "/dev/net/tun is missing")
 }
 
-/// With "always" the node refuses to start, with "auto" it says so in one line and refuses calls, with "optional" it takes them.
+/// Checks each TUN mode: with "always" the node refuses to start, with "auto" it logs one line and refuses
+/// calls, and with "optional" it accepts calls.
 fn without_tun(setting: &Setting, launcher: &[&str], why: &str) -> Result<Outcome, Error> {
     let settings = |tun| Settings {
         tun,

@@ -1,4 +1,4 @@
-//! Orders to stop: SIGTERM keeps the sessions, `shutdown --disconnect` ends them.
+//! Fault scenarios for shutdown: SIGTERM keeps the sessions, and `shutdown --disconnect` ends them.
 
 use std::path::Path;
 use std::process::Command as Process;
@@ -57,10 +57,11 @@ pub fn sigterm_storm(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-/// What a subscriber loses his session by whose router is told; it dials anew at once, and not when its own keepalive has failed.
+/// The loss reason of a subscriber whose CPE was notified. Such a CPE redials at once, instead of waiting for
+/// its keepalive to fail.
 const TOLD: &str = "LCP Terminate-Request";
 
-/// The order succeeds and says this.
+/// Runs a `holdfast` command, which must succeed and print `says`.
 fn order(setting: &Setting, socket: &Path, order: &[&str], says: &str) -> Result<(), Error> {
     let output = Process::new(&setting.program)
         .args(order)

@@ -1,6 +1,6 @@
-//! What earlier releases have stored opens whole.
+//! Fault scenario: the data directories of earlier releases must load completely.
 //!
-//! `testbed/stored` has the data folder of a node for each version of the session table, as it was left behind when the node was killed.
+//! `testbed/stored` has the data directory of a killed node for each version of the session table.
 
 use std::fs;
 use std::path::Path;
@@ -14,14 +14,14 @@ use super::error::{Outcome, ensure};
 use super::site::Site;
 use super::{Error, Setting};
 
-/// What such a folder has.
+/// An archived data directory and its expected contents.
 struct Stored {
-    /// Of the session table.
+    /// The session table version.
     version: u32,
-    /// The folder, by `tar`.
+    /// The directory as a gzipped tar archive.
     archive: &'static [u8],
     sessions: usize,
-    /// Accounting records that no server had confirmed.
+    /// Pending accounting records.
     records: u64,
 }
 
@@ -76,7 +76,7 @@ const STORED: &[Stored] = &[
     },
 ];
 
-/// A server that does not answer: what is owed stays so.
+/// A server that never answers, so that the accounting records stay pending.
 const RADIUS: &str = r#"[[radius]]
 address = "127.0.0.1"
 auth_port = 9
@@ -102,7 +102,7 @@ fn opens(setting: &Setting, stored: &Stored) -> Result<(), Error> {
     let mut site = Site::new(setting, &settings)?;
     unpack(stored.archive, site.node().data_folder())?;
     site.node().daemon.start()?;
-    // Once from what the other release has written, once from what this one has made of it.
+    // The first start reads the old release's files, and the second reads what this release has written.
     for time in ["first", "second"] {
         let owed = |status: &StatusReport| {
             let outbox = status

@@ -1,4 +1,4 @@
-//! What happened to the log while nobody looked.
+//! Fault scenarios with a Raft log that is corrupt, torn or from a newer release.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -13,12 +13,12 @@ use super::site::{Site, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
-/// Where the frames begin in a segment, octets.
+/// Offset of the first frame in a segment.
 const FRAMES: u64 = 4096;
-/// Where a segment's version lies, octets.
+/// Offset of the format version in a segment.
 const VERSION: u64 = 8;
 
-/// Sessions, then the node is killed: its last segment and the used octets of it.
+/// Sets up sessions and kills the node. Also returns its last log segment and the bytes used in it.
 fn killed(setting: &Setting) -> Result<(Site, Simulator, PathBuf, u64), Error> {
     let mut site = Site::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
@@ -45,7 +45,7 @@ fn last_segment(folder: &Path) -> Result<PathBuf, Error> {
     last.ok_or_else(|| Error::Violation(format!("no log in {}", folder.display())))
 }
 
-/// Up to the zeros that the file was preallocated with, padding included.
+/// Returns the segment's length without the preallocated zeros, including padding.
 fn used_octets(segment: &Path) -> Result<u64, Error> {
     let octets = fs::read(segment)?;
     let used = octets
@@ -55,7 +55,7 @@ fn used_octets(segment: &Path) -> Result<u64, Error> {
     Ok(used.next_multiple_of(8) as u64)
 }
 
-/// Puts an octet in place of another; the earlier one.
+/// Changes one byte of a file and returns its previous value.
 fn exchange(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, Error> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut octet = [0];
@@ -64,7 +64,8 @@ fn exchange(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, E
     Ok(octet[0])
 }
 
-/// The node refuses to start, twice; once the log is mended, everything is there.
+/// Corrupts one byte of the log. The node must refuse to start twice, and restore all sessions once the byte
+/// is repaired.
 fn refuses_until_mended(
     setting: &Setting,
     place: impl Fn(u64) -> u64,
@@ -77,7 +78,7 @@ fn refuses_until_mended(
     let said = site.refused()?;
     ensure_says(&said, &[&segment.display().to_string()])?;
     ensure_says(&said, wanted)?;
-    // A supervisor starts it again and again: that must not change anything.
+    // A supervisor would keep restarting the node, which must not modify the log.
     site.refused()?;
     exchange(&segment, offset, |_| original)?;
     site.node().daemon.start()?;
@@ -88,7 +89,7 @@ fn refuses_until_mended(
     )))
 }
 
-/// A flipped octet in the midst of what was durable.
+/// Flips a bit in the middle of the synced part of the log.
 pub fn damaged(setting: &Setting) -> Result<Outcome, Error> {
     refuses_until_mended(
         setting,
@@ -98,7 +99,7 @@ pub fn damaged(setting: &Setting) -> Result<Outcome, Error> {
     )
 }
 
-/// Written by a release that does not exist yet.
+/// Gives the log the format version of a future release.
 pub fn newer(setting: &Setting) -> Result<Outcome, Error> {
     refuses_until_mended(
         setting,
@@ -108,7 +109,7 @@ pub fn newer(setting: &Setting) -> Result<Outcome, Error> {
     )
 }
 
-/// Half a write behind the end, as a power failure leaves it.
+/// Appends a partial write to the log, as a power failure would.
 pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
     let (mut site, mut simulator, segment, used) = killed(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
@@ -126,7 +127,7 @@ pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
             &format!("offset={used}"),
         ],
     )?;
-    // What was cut must not come back.
+    // The discarded bytes must not reappear at the next start.
     site.restart()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     let cuts = site.printed()?.matches("incomplete, unsynced write").count();

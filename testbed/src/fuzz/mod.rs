@@ -1,4 +1,4 @@
-//! Fuzzing of all decoders: with libFuzzer, or quickly and without a build of its own by mutating the seeds.
+//! Fuzzes all decoders, either with libFuzzer or with a quick seed mutator that needs no separate build.
 
 mod guided;
 mod mutation;
@@ -15,16 +15,15 @@ use crate::suites::cargo::transcribe;
 use crate::suites::parallel::side_by_side;
 use crate::suites::{Context, Outcome};
 
-/// For each target, in the test command.
+/// Fuzzing time per target in the test command.
 const QUICK_SECONDS: u32 = 5;
 const LONG: Extent = Extent::Seconds(120);
-/// Targets that run side by side.
 const AT_ONCE: usize = 2;
-/// A target that runs this much longer than it should hangs on an input.
+/// A target that exceeds its time by this much is considered hung.
 const OVERTIME: Duration = Duration::from_secs(60);
-/// Ten million runs of the slowest target take less.
+/// Timeout with `--runs`. Enough for ten million runs of the slowest target.
 const RUNS_LIMIT: Duration = Duration::from_secs(6 * 3600);
-/// How libFuzzer reports its number of runs.
+/// Prefix of the line in which libFuzzer reports its number of runs.
 const RUNS: &str = "stat::number_of_executed_units:";
 
 #[derive(Debug, clap::Args)]
@@ -43,14 +42,14 @@ pub struct Arguments {
     seed: Option<u64>,
 }
 
-/// When a target has had enough.
+/// How long to fuzz each target.
 #[derive(Debug, Clone, Copy)]
 enum Extent {
     Seconds(u32),
     Runs(u64),
 }
 
-/// The suite.
+/// Runs the fuzz suite of the test command.
 pub fn run(context: &Context) -> Outcome {
     let seed = rand::random::<u64>().to_string();
     // Each target has its own process, so that a hang or an abort names the target.

@@ -1,4 +1,5 @@
-//! Fuzzing without coverage: random mutations of the seeds. It needs no build of its own, and a random seed repeats a run.
+//! Fuzzes without coverage feedback, by mutating the seeds at random. It needs no separate build, and the
+//! same RNG seed reproduces a run.
 
 use std::panic::catch_unwind;
 use std::time::Instant;
@@ -10,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use super::Extent;
 use super::targets::Target;
 
-/// Mutations of one input. Few keep it valid for longer, and many reach unusual states.
+/// Maximum mutations per input. Few mutations keep an input mostly valid, and many reach unusual states.
 const MUTATIONS_MAX: u32 = 8;
 /// The longest piece that one mutation inserts or removes, in bytes.
 const PIECE_MAX: usize = 64;

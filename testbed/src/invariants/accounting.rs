@@ -1,6 +1,8 @@
-//! Every session that opens owes one Start and, once it is gone, one Stop, under one Acct-Session-Id for all its life; the server
-//! receives each at least once, the Start first, and every copy of a Stop with the same traffic; and nothing is taken off the table that it
-//! has not received.
+//! Invariant: every session that opens produces one accounting Start and, when it ends, one Stop, with a
+//! constant Acct-Session-Id.
+//!
+//! The server receives each record at least once, the Start first, and all copies of a Stop have the same
+//! counters. A pending record is removed from the table only after the server has received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +13,19 @@ use holdfast_protocol::{SessionId, TunnelId};
 use super::{Invariant, Violation};
 use crate::sim::{Fact, World};
 
-/// A session among all that ever were: ids are used again.
+/// Identifies a session uniquely, although tunnel and session IDs are reused.
 type Identity = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Accounting {
-    /// Sessions that have been open, and under which id.
+    /// The Acct-Session-Id of every session that has been open.
     opened: BTreeMap<Identity, String>,
-    /// Which records there are, once for each of what they say.
+    /// The sequence number of each record, keyed by whether it is a Start and by Acct-Session-Id.
     owed: BTreeMap<(bool, String), u64>,
     received: BTreeSet<u64>,
-    /// By accounting id, the octets that its Stop has brought.
+    /// The byte count of each received Stop, by Acct-Session-Id.
     stopped: BTreeMap<String, Option<u64>>,
-    /// Records that a process has in its table: node, which process of it, record.
+    /// The pending records in each process's table, as (node, boot number, sequence number).
     outstanding: BTreeSet<(u64, u64, u64)>,
 }
 
@@ -99,7 +101,7 @@ impl Accounting {
         let Some(process) = world.process(node) else {
             return Ok(());
         };
-        // Taken off again within the same turn: another node, or this one, has had it before.
+        // Already removed within the same step, so some node has had this record before.
         let Some(owed) = process.replica().table().owed(sequence) else {
             return Ok(());
         };
@@ -141,10 +143,10 @@ impl Accounting {
         Ok(())
     }
 
-    /// All is quiet: whatever was owed has been received.
+    /// Checks at the end of a run that the server has received every record.
     ///
     /// # Errors
-    /// What is missing.
+    /// A missing record.
     pub(super) fn finish(&self, world: &World) -> Result<(), Violation> {
         let online: BTreeSet<Identity> = world
             .machines()

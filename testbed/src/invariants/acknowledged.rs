@@ -1,5 +1,5 @@
-//! Nothing is acknowledged or said that the sender's table does not hold: an Nr is not above the row's, nor an Ns, and a message
-//! is the one that the row holds.
+//! Invariant: a node sends and acknowledges only what its session table contains. Nr and Ns never exceed
+//! those of the tunnel's row, and each message equals the stored one.
 
 use holdfast_protocol::header::{self, Packet};
 
@@ -24,7 +24,7 @@ impl Invariant for Acknowledged {
             return Err(format!("node {node} sent what is no control message"));
         };
         let table = world.process(*node).map(|process| process.replica().table());
-        // Removed in the same step: what it said before was checked then.
+        // The tunnel was removed in the same step. Its earlier messages have been checked.
         let Some(row) = table
             .and_then(|table| table.tunnel(*tunnel))
             .map(|found| found.row())

@@ -1,7 +1,7 @@
-//! No two sessions of a table have the same address, and a freed address goes to another user only after every member that
-//! announces has applied its release: none of them sends what is meant for the one to the other.
+//! Invariant: no two sessions in a table have the same address. A released address goes to another user only
+//! after every announcing member has applied the release, so that no packet reaches the wrong user.
 //!
-//! No trouble lasts as long as a member's isolation limit, after which it would not matter.
+//! The rule ends at a member's isolation limit, but no simulated fault lasts that long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -14,11 +14,11 @@ use holdfast_protocol::SessionIds;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-/// Who has an address, or had it last.
+/// The current or most recent holder of an address.
 #[derive(Debug)]
 struct Holder {
     key: SessionIds,
-    /// When the session began, in table time: ids are used again.
+    /// The session's start in table time. It distinguishes sessions with reused IDs.
     created_ms: u64,
     user: Vec<u8>,
 }
@@ -26,7 +26,7 @@ struct Holder {
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     holders: BTreeMap<Ipv4Addr, Holder>,
-    /// What has been given to which session, by the table time of its beginning.
+    /// The assignments already checked, as (address, session, start time).
     seen: BTreeSet<(Ipv4Addr, SessionIds, u64)>,
 }
 
@@ -53,7 +53,7 @@ impl Invariant for Addresses {
                 other.0, other.1
             ));
         }
-        // A node that lags, or starts on an old disk, tells nothing new.
+        // A node that lags or restarts from an old disk reports the same assignment again.
         match self.seen.insert((address, key, row.created_ms)) {
             true => self.given(world, key, row, address),
             false => Ok(()),
@@ -97,7 +97,7 @@ impl Addresses {
 }
 
 fn other_holder(table: &Table, key: SessionIds, wanted: Ipv4Addr) -> Option<SessionIds> {
-    // Only if the session still has it: another may have got it within the same turn.
+    // The address may have moved to another session within the same step.
     if table.session(key.0, key.1).and_then(|row| address(row)) != Some(wanted) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! No process ends by itself.
+//! Invariant: no node process exits unexpectedly.
 
 use super::Invariant;
 use crate::sim::{Fact, World};

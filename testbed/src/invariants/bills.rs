@@ -1,32 +1,34 @@
-//! A record never has more bytes than were forwarded, and never fewer than an earlier record. A Stop has all bytes that
-//! the members within reach have stored, and all that their running processes have forwarded.
+//! Invariant: an accounting record never has more bytes than were forwarded, and never fewer than an earlier
+//! record. A Stop includes all bytes that the reachable members have stored, and all that their running
+//! processes have forwarded.
 
 use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::sim::{Billing, Fact, World};
 
-/// By node, its process that counts.
+/// For each node, the boot number of the process that is counting traffic.
 type Processes = BTreeMap<u64, u64>;
 
 #[derive(Debug, Default)]
 pub(super) struct Bills {
     accounts: BTreeMap<String, Account>,
     processes: Processes,
-    /// The log entry of the last change of the members.
+    /// Log index of the last membership change.
     members_since: u64,
-    /// By node, session and whether it is for a Stop: the state when the query began.
+    /// The state at the start of each counter query, keyed by node, session and whether it is for a Stop.
     queries: BTreeMap<(u64, String, bool), Asked>,
-    /// By session and bytes, the verdict on a Stop. It matters only if the table accepts that Stop.
+    /// The check result of each proposed Stop, by session and byte count. It applies only if the table
+    /// accepts that Stop.
     stops: BTreeMap<(String, u64), Result<(), String>>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Account {
     forwarded: u64,
-    /// By node, what its latest process has forwarded.
+    /// Bytes forwarded by each node's latest process.
     running: BTreeMap<u64, u64>,
-    /// By forwarding node and storing node.
+    /// Stored byte counts, keyed by forwarding node and storing node.
     stored: BTreeMap<(u64, u64), Stored>,
     last: Option<Record>,
 }
@@ -34,14 +36,14 @@ struct Account {
 #[derive(Clone, Copy, Debug, Default)]
 struct Stored {
     now: u64,
-    /// When the forwarding node's latest process began.
+    /// The stored count when the forwarding node's latest process started.
     before: u64,
 }
 
 #[derive(Clone, Debug)]
 struct Record {
     octets: u64,
-    /// The processes that surely know of it, and all that were counting.
+    /// The processes that answered the query for this record. `processes` has all that were counting.
     heard: Processes,
     processes: Processes,
     members_since: u64,
@@ -129,7 +131,7 @@ impl Bills {
         Ok(())
     }
 
-    /// What holds for every kind of record.
+    /// Runs the checks that apply to both Interim-Updates and Stops.
     fn judge(
         &self,
         world: &World,
@@ -156,7 +158,7 @@ impl Bills {
                     .process(*node)
                     .is_some_and(|process| process.boot() == *boot)
         });
-        // The majorities overlap, but the member that they share may have lost its memory.
+        // Two majorities overlap, but their common member may have restarted and lost its in-memory counters.
         let is_remembered = |last: &Record| {
             (&last.processes, last.members_since) == (&self.processes, self.members_since)
                 || last
@@ -191,7 +193,8 @@ impl Account {
         }
     }
 
-    /// The least that a Stop must have if these processes were asked, and those nodes had closed it.
+    /// Returns the minimum bytes of a Stop, if the processes in `heard` answered and the nodes in `closed`
+    /// had closed the session.
     fn due(&self, heard: &Processes, closed: &[u64]) -> u64 {
         let mut running = self.running.clone();
         running.retain(|node, _| heard.contains_key(node) && closed.contains(node));

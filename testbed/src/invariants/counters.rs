@@ -1,7 +1,9 @@
-//! What a node shows of a session's traffic never goes back, over all its processes and whoever owns the session.
+//! Invariant: the traffic counters that a node reports for a session never decrease, across restarts and
+//! changes of owner.
 //!
-//! Two nodes may differ by what they have told each other of since; so each is looked at by itself. With the session's end a node forgets
-//! it; one whose table begins anew before that end shows what it has heard of since.
+//! Each node is checked separately, because nodes differ by the reports that are still in transit. A node
+//! discards a session's counters when the session ends. If it then replays its log from an earlier point, it
+//! shows only what it has received since.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,7 @@ use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// By node and accounting id, octets.
+    /// The last reported bytes, by node and Acct-Session-Id.
     shown: BTreeMap<(u64, String), u64>,
 }
 

@@ -1,4 +1,5 @@
-//! What leaves rests on entries that a quorum's disks hold: no loss of power can undo it.
+//! Invariant: everything that a node sends is based on log entries that are on the disks of a quorum, so that
+//! no power failure can undo it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,23 +9,24 @@ use holdfast_cluster::replica::Members;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-/// How long what was decided by earlier members may take to be told of.
+/// How long after a membership change a node may still act on entries that the previous members committed.
 const CHANGING: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Durable {
     /// The highest index that was found on a quorum's disks.
     checked: u64,
-    /// The members, the oldest first. An entry may have been decided by those before.
+    /// Recent memberships, oldest first. An entry may have been committed under an earlier one.
     members: VecDeque<Known>,
-    /// The furthest table that told of members.
+    /// The highest applied index at which a membership was reported.
     told: u64,
 }
 
 #[derive(Debug)]
 struct Known {
     since: Duration,
-    /// How far the table was that told of them: what it had then those before may have decided.
+    /// The applied index at which this membership was reported. The previous members may have committed
+    /// entries up to it.
     applied: u64,
     members: Members,
 }
@@ -58,7 +60,7 @@ impl Invariant for Durable {
         while self.members.get(1).is_some_and(is_over) {
             self.members.pop_front();
         }
-        // Of a change of members it may not have told yet.
+        // Include the node's current membership, which it may not have reported yet.
         let mut members = self.members.iter().map(|known| &known.members).chain([&now_so]);
         if !members.any(|members| world.is_durable(index, members)) {
             return Err(format!(
@@ -72,7 +74,7 @@ impl Invariant for Durable {
 }
 
 impl Durable {
-    /// A node that is behind tells of members that are so no more.
+    /// Records a membership change. Ignores outdated reports from lagging nodes.
     fn note(&mut self, now: Duration, applied: u64, members: &Members) {
         let is_new = self.members.back().is_none_or(|known| known.members != *members);
         if applied >= self.told && is_new {

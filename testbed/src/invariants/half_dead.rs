@@ -1,7 +1,8 @@
-//! No session is half dead for more than a minute and a half: one side thinks that it is up, and the other has lost it.
+//! Invariant: no session exists on only one side, LAC or LNS, for more than about 90 seconds.
 //!
-//! Each side finds out by asking: the LNS with its HELLOs, the LAC with its own, and 31 s without an answer. So time counts only
-//! while both can: nothing is wrong, and whoever owns the tunnel has done so since. A next owner begins to ask anew.
+//! Each side detects the loss through its own HELLOs, after 31 s without a reply. Time therefore accumulates
+//! only while no fault is active. It restarts when the tunnel gets a new generation, because the new owner
+//! restarts its timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +14,8 @@ use holdfast_protocol::SessionIds;
 use super::{AUDIT, Invariant};
 use crate::sim::{Fact, World};
 
-/// What a session may be half dead for: a LAC that has closed its tunnel, and was not heard, still acknowledges for 31 s; then a HELLO follows
-/// after 20 s, and 31 s without an answer.
+/// A LAC whose StopCCN was lost keeps acknowledging for 31 s. The next HELLO follows within 20 s, and times
+/// out after another 31 s.
 const LONGEST: Duration = Duration::from_secs(95);
 /// How often the two sides are compared.
 const LOOK: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const LOOK: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct HalfDead {
     looked: Duration,
-    /// Whom one side alone has, under which life of the tunnel, and for how long.
+    /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
     halves: BTreeMap<SessionIds, (Life, Duration)>,
 }
 
@@ -42,7 +43,7 @@ impl Invariant for HalfDead {
             .tunnels()
             .flat_map(|(id, tunnel)| tunnel.sessions().map(move |(session, row)| ((id, session), row)));
         let open: BTreeSet<SessionIds> = rows
-            // A line of our own has no subscriber; the invariant of the lines follows those.
+            // Site-to-site tunnels have no subscriber, and are checked separately.
             .filter(|(_, row)| row.is_open() && SessionKind::of(row).has_subscriber())
             .map(|(key, _)| key)
             .collect();

@@ -1,4 +1,5 @@
-//! Whom RADIUS is to judge is online by one Accept for that subscriber, whole and his session's alone.
+//! Invariant: every session of a RADIUS user is authorized by exactly one Access-Accept. That Accept was
+//! issued for the same user, supplies all attributes, and authorizes no other session.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +11,12 @@ use holdfast_protocol::{SessionId, TunnelId};
 use super::Invariant;
 use crate::sim::{Fact, World, is_of_radius};
 
-/// A session among all that ever were: ids are used again.
+/// Identifies a session uniquely, although tunnel and session IDs are reused.
 type Identity = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Judged {
-    /// By its Class: for whom an Accept was, and which session it has let in.
+    /// For each Accept, by Class: its user and the session that it authorized.
     accepts: BTreeMap<Vec<u8>, (Vec<u8>, Option<Identity>)>,
 }
 

@@ -1,5 +1,6 @@
-//! No session that is established is lost unless its LAC gave up, or its subscriber or LAC wanted that; and a LAC gives up only
-//! while something is wrong. A lost quorum is no excuse while a node that can ride through is reachable.
+//! Invariant: an established session is lost only if its LAC timed out or a disconnect was requested, and a
+//! LAC times out only during a fault. Quorum loss does not justify a timeout while a node that can ride
+//! through is reachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,22 +12,23 @@ use holdfast_cluster::records::{TunnelRow, TunnelState};
 use super::Invariant;
 use crate::sim::{CallNumber, Fact, Loss, World, far};
 
-/// How long a LAC sends a message again before it gives up: 1, 2, 4, 8, 8 and 8 s.
+/// How long a LAC retransmits before it gives up: 1, 2, 4, 8, 8 and 8 s.
 const CYCLE: Duration = Duration::from_secs(31);
-/// A message is sent again every 8 s at least, and answered if all has been well for so long before and after it.
+/// A LAC retransmits at least every 8 s, so it must get a reply during a fault-free period of this length.
 const CALM: Duration = Duration::from_secs(10);
-/// The same where some are lost.
+/// The required fault-free period on a lossy network.
 const CALM_LOSSY: Duration = Duration::from_secs(26);
-/// No node, LAC or far end is silent for longer before it sends a HELLO.
+/// The longest HELLO interval of any node, LAC or remote LNS.
 const LONGEST_HELLO: Duration = Duration::from_secs(20);
-/// How long an echo and its answer may be under way.
+/// Maximum round-trip time of an echo.
 const ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {
-    /// When a node last gave a tunnel of a LAC up while it might, or a far end a link: the other side finds out later.
+    /// For each peer, when one side last gave up a tunnel or link legitimately. The other side detects that
+    /// later.
     given_up: BTreeMap<usize, Duration>,
-    /// Calls that a RADIUS server wants ended.
+    /// Calls for which a Disconnect request was sent.
     disconnected: BTreeSet<CallNumber>,
     /// When a node last discarded a message.
     discarded_at: Option<Duration>,
@@ -34,7 +36,8 @@ pub(super) struct Kept {
 
 impl Kept {
     fn may_give_up(&self, world: &World) -> bool {
-        // A skip needs three copies of a message, and a fault may have left the peer fewer retransmissions.
+        // A skip over discarded messages needs three copies of a message, and a fault may have left the peer
+        // fewer retransmissions.
         let needs_skip = self
             .discarded_at
             .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * CYCLE);
@@ -74,7 +77,8 @@ impl Invariant for Kept {
                 self.note_given_up(far_end(*line), world.now());
                 Ok(())
             }
-            // It acknowledges messages for a while yet, so the cluster finds out that much later.
+            // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
+            // later.
             Fact::FarGaveUp { line } if self.may_give_up(world) => {
                 self.note_given_up(far_end(*line), world.now() + far::MOURNING);
                 Ok(())
@@ -111,7 +115,7 @@ impl Invariant for Kept {
                 Loss::Terminated | Loss::Cleared(_) if self.disconnected.contains(serial) => Ok(()),
                 Loss::Wanted => Ok(()),
                 Loss::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
-                // The end of the call that carries him is the end of his own.
+                // A switched session ends when its call to the next LNS is lost.
                 Loss::Cleared(_)
                     if world
                         .next_lns(*lac)
@@ -121,7 +125,7 @@ impl Invariant for Kept {
                 }
                 _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
             },
-            // Whichever end gave up, the other one hears of it, or finds out.
+            // Either end may have given up first.
             Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&far_end(*line)) => {
                 Err(format!("line {line} is lost: {loss:?}"))
             }
@@ -142,7 +146,7 @@ fn may_be_unnoticed(given_up_at: Duration, world: &World) -> bool {
     given_up_at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now()
 }
 
-/// LACs have their numbers in their addresses.
+/// Returns the index of a tunnel's LAC, which is the last octet of its address.
 fn lac_of(row: &TunnelRow) -> Option<usize> {
     match row.peer.as_ref()?.to_std()?.ip() {
         IpAddr::V4(address) => Some(address.octets()[3].into()),
@@ -150,7 +154,7 @@ fn lac_of(row: &TunnelRow) -> Option<usize> {
     }
 }
 
-/// By the last octet of its address, as LACs are known.
+/// Returns the peer index of a site's remote LNS. As for LACs, it is the last octet of the address.
 fn far_end(line: usize) -> usize {
     match far::address(line).ip() {
         IpAddr::V4(address) => address.octets()[3].into(),
@@ -158,7 +162,8 @@ fn far_end(line: usize) -> usize {
     }
 }
 
-/// Echoes are not sent again, so short faults suffice, however calm it was between them.
+/// Whether each recent echo coincided with a fault. Echoes are not retransmitted, so short faults are enough
+/// to lose them all.
 fn each_echo_met_a_fault(world: &World) -> bool {
     let mut sent = (1..=far::ECHO_FAILURES).map(|ago| world.now().saturating_sub(far::ECHO_INTERVAL * ago));
     sent.all(|at| !world.was_calm(at, at + ROUND_TRIP))

@@ -1,4 +1,5 @@
-//! No MPPE key encrypts two packets, and no jump between two owners is too long for the subscriber to follow.
+//! Invariant: no MPPE key encrypts two packets, and the key jump at a change of owner is small enough for the
+//! subscriber to follow.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,10 +9,10 @@ use holdfast::dataplane::mppe::Chain;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-/// Linux takes a packet that is further ahead for a late one.
+/// Linux treats a packet that is further ahead as a late one.
 const JUMP_MAX: u64 = 2_048;
 
-/// By start key: the packet numbers that are used, merged where they are adjacent.
+/// The used ranges of packet numbers, by start key.
 #[derive(Debug, Default)]
 pub(super) struct Keys(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
 

@@ -1,4 +1,5 @@
-//! After the LACs have left, no member has a tunnel of theirs, a subscriber's address or a pending record.
+//! Final check: after the LACs have disconnected, no member has one of their tunnels, a subscriber's address
+//! or a pending accounting record.
 
 use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::{NodeId, Table};
@@ -7,7 +8,7 @@ use super::Violation;
 use crate::sim::{Machine, World};
 
 /// # Errors
-/// The first thing that is left.
+/// The first leaked resource.
 pub fn check(world: &World, pool: &[ipnet::Ipv4Net]) -> Result<(), Violation> {
     let members = world.members();
     let left = |machine: &Machine| {

@@ -1,4 +1,5 @@
-//! What always holds in a cluster, whatever goes wrong: one property a file, checked after every step of a simulation.
+//! Invariants that a cluster must satisfy under any fault. Each file has one, and the simulation checks them
+//! after every step.
 
 mod accounting;
 mod acknowledged;
@@ -29,25 +30,25 @@ mod ways;
 pub use self::ride_through::AUDIT;
 use crate::sim::{Fact, World};
 
-/// A property that does not hold.
+/// A violated invariant.
 #[derive(Debug)]
 pub struct Violation {
-    /// Its name.
+    /// The invariant's name.
     pub invariant: &'static str,
-    /// What was seen.
+    /// Description of the violation.
     pub what: String,
 }
 
-/// A property. It is told every fact, in order, and may look at the world, which is as it is after the step.
+/// An invariant. It receives every `Fact` in order, and may inspect the simulation's state after the step.
 trait Invariant {
     const NAME: &'static str;
 
     /// # Errors
-    /// What contradicts it.
+    /// Describes the violation.
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String>;
 }
 
-/// All of them.
+/// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub struct Invariants {
     alive: alive::Alive,
@@ -76,10 +77,10 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// Checks all of them against the facts of a step.
+    /// Checks all invariants against the events of one step.
     ///
     /// # Errors
-    /// The first that does not hold.
+    /// The first violation.
     pub fn check(&mut self, world: &World, facts: &[Fact]) -> Result<(), Violation> {
         for fact in facts {
             one(&mut self.alive, world, fact)?;
@@ -109,10 +110,10 @@ impl Invariants {
         Ok(())
     }
 
-    /// Checks what has to hold in the end, when all is quiet.
+    /// Checks the conditions that must hold at the end of a run, once the cluster is idle.
     ///
     /// # Errors
-    /// The first that does not hold.
+    /// The first violation.
     pub fn finish(&self, world: &World) -> Result<(), Violation> {
         self.accounting.finish(world)
     }

@@ -1,8 +1,9 @@
-//! While a row is open nothing is said that ends or restarts the link, and what lets the subscriber's interface come up is said of
-//! an open row alone.
+//! Invariant: while a session's row is open, a node sends no LCP frame that ends or restarts the link. It
+//! sends the IPCP Configure-Ack that brings up the subscriber only for an open row.
 //!
-//! Whoever has not heard yet that the row is open may go on: nobody was told that it is. But what he goes by must have been in the
-//! table. IPCP may go on even after that, where the row was accepted late: until the Configure-Ack the subscriber is not up.
+//! An actor that has not yet seen the open row may keep negotiating, because the subscriber cannot be up yet.
+//! The row on which it acts must have been in the table. If the row was accepted late, IPCP may continue even
+//! afterwards, because the subscriber is not up until the Configure-Ack.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ const TERMINATE_ACK: u8 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Negotiated {
-    /// What each row has been.
+    /// All versions of each session's row.
     past: BTreeMap<SessionIds, Vec<Arc<SessionRow>>>,
 }
 

@@ -1,5 +1,5 @@
-//! A subscriber whose interface is up has a row that says so, with the same address, and no row opens for somebody who was not let
-//! in.
+//! Invariant: a subscriber whose interface is up has an open row with the same address, and no row opens
+//! without a successful login.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -14,7 +14,7 @@ use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
 pub(super) struct Opened {
-    /// Rows that were open at some time, with their address. Ids rest before they are given to another.
+    /// The address of every row that has been open. IDs are reused only after a hold-down.
     opened: BTreeMap<SessionIds, Ipv4Addr>,
     granted: BTreeSet<(SessionIds, Ipv4Addr)>,
 }
@@ -46,7 +46,7 @@ impl Invariant for Opened {
                 SessionKind::Terminated => self.row_opens((*tunnel, *session), row),
                 SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet => Ok(()),
             },
-            // Who is passed on has his address of another LNS.
+            // A switched session gets its address from the next LNS.
             Fact::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
             Fact::ClientUp {
                 tunnel,

@@ -1,4 +1,5 @@
-//! A message of a tunnel has one content, whoever sends it and however often.
+//! Invariant: all transmissions of a control message have the same content, regardless of which node sends
+//! them.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

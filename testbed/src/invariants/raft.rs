@@ -1,4 +1,4 @@
-//! Two nodes whose tables have reached the same index have the same table, and no term has two leaders.
+//! Invariant: tables at the same log index are identical on all nodes, and no term has two leaders.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,13 @@ use crate::sim::{Fact, World};
 
 /// Digests are compared at indexes that are multiples of this: a digest reads the whole table.
 const EVERY: u64 = 16;
-/// Indexes that are remembered.
 const REMEMBERED: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct Raft {
     leaders: BTreeMap<u64, u64>,
     digests: BTreeMap<u64, (u64, u64)>,
-    /// Of each node, its process and the index at which its table was last read.
+    /// For each node, the boot number and index of its last digest.
     read: BTreeMap<u64, (u64, u64)>,
 }
 

@@ -1,4 +1,5 @@
-//! What a LAC has seen acknowledged stays acknowledged: no row that an owner acts upon falls back behind it.
+//! Invariant: an acknowledgement is never undone. The Nr in the newest table is never below an Nr that the
+//! LAC has received.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +11,9 @@ use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
 pub(super) struct ReceiveState {
-    /// The highest Nr that a LAC saw of a tunnel, and by which of its attempts.
+    /// For each tunnel: the LAC, its connection attempt, and the highest Nr that it received.
     seen: BTreeMap<TunnelId, (usize, u64, u16)>,
-    /// The furthest that any table has come. One that is behind tells nothing.
+    /// The highest applied index of any table. Lagging tables are not checked.
     furthest: u64,
 }
 

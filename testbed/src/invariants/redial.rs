@@ -1,4 +1,5 @@
-//! A stale session does not keep its own subscriber out. Each subscriber has one call at a time, so only a stale session can fill the limit.
+//! Invariant: a stale session does not lock out its own subscriber. Each subscriber has one call at a time,
+//! so only a stale session can exhaust the session limit.
 
 use std::time::Duration;
 
@@ -7,14 +8,15 @@ use holdfast::metrics::Counter;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-/// A probe is sent once per call, and a panic can lose it. This many refusals without a fault in between are no accident.
+/// The stale session is probed once per call, and a panic can lose that probe. This many refusals without a
+/// fault are a violation.
 const REFUSALS_MAX: u64 = 3;
 /// How long after a fault a call may still be refused because of it.
 const AFTERMATH: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Default)]
 pub(super) struct Redial {
-    /// The count of refusals when the current calm began.
+    /// The refusal count at the start of the current fault-free period.
     before: u64,
 }
 

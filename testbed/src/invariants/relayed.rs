@@ -1,4 +1,4 @@
-//! A datagram goes from node to node once.
+//! Invariant: a datagram is relayed between nodes at most once.
 
 use super::Invariant;
 use crate::sim::{Fact, World};

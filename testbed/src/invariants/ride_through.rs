@@ -1,5 +1,6 @@
-//! A node that rides through sends only acknowledgements, and none after its deadline. No request takes effect twice, and
-//! an owner skips only messages that were discarded, or that were lost repeatedly while the tunnel was in doubt.
+//! Invariant: a node in ride-through sends only acknowledgements, and none after its deadline. No request
+//! takes effect twice. An owner skips only messages that were discarded, or that were lost repeatedly soon
+//! after a fault or a restore.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::Invariant;
 use crate::sim::{CallNumber, Fact, World};
 
-/// An audit has ended the last silent session by this time: five echoes, 30 seconds apart, after up to one interval.
+/// Time by which the echo audit has ended every unresponsive session: up to one interval, then five echoes 30
+/// seconds apart.
 pub const AUDIT: Duration = Duration::from_secs(200);
 
 /// A LAC retransmits a message for the first time after one second.
@@ -101,7 +103,8 @@ impl RideThrough {
 
     fn check_false_skip(&self, world: &World, id: TunnelId) -> Result<(), String> {
         let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(id));
-        // Other faults delay packets and move clocks, and cause doubt in ways that the world does not record.
+        // Check only runs with outages. Other faults delay packets and shift clocks, which can justify a skip
+        // in ways that the simulation does not record.
         let Some((lac, tunnel)) = lac.zip(self.tunnels.get(&id)).filter(|_| world.has_outages()) else {
             return Ok(());
         };
@@ -122,7 +125,7 @@ impl RideThrough {
 }
 
 impl Tunnel {
-    /// Every node reports each row, and only the first report counts.
+    /// Tracks a tunnel's row. Every node reports each revision, so older ones are ignored.
     fn follow(&mut self, now: Duration, row: &TunnelRow) {
         if (row.created_ms, row.revision) < self.newest {
             return;

@@ -1,4 +1,5 @@
-//! After the trouble everybody who keeps trying has service, and the table holds nothing else.
+//! Final checks: after the faults have ended, every subscriber that keeps dialling is online, and the table
+//! has no other sessions.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +9,10 @@ use holdfast_cluster::NodeId;
 use super::Violation;
 use crate::sim::{Machine, World};
 
-/// A LAC that began to dial when the trouble ended has all its calls up.
+/// Checks that a LAC that started dialling when the faults ended has all its calls up.
 ///
 /// # Errors
-/// How far it is instead.
+/// Describes the LAC's state.
 pub fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
     let lac = &world.lacs()[lac];
     match lac.all_up() {
@@ -23,10 +24,10 @@ pub fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
     }
 }
 
-/// Every subscriber of every LAC is online.
+/// Checks that every subscriber of every LAC is online.
 ///
 /// # Errors
-/// Who is not.
+/// Describes the first LAC with an offline subscriber.
 pub fn everybody(world: &World) -> Result<(), Violation> {
     match world.lacs().iter().find(|lac| !lac.all_up()) {
         None => Ok(()),
@@ -40,10 +41,10 @@ pub fn everybody(world: &World) -> Result<(), Violation> {
     }
 }
 
-/// Each line of the cluster's own is up, once.
+/// Checks that each site-to-site tunnel has exactly one link up.
 ///
 /// # Errors
-/// Which is not.
+/// The first site that does not.
 pub fn lines(world: &World) -> Result<(), Violation> {
     let mut lines = world.far().iter().filter(|far| far.is_of_line());
     match lines.find(|far| far.links_up() != 1) {
@@ -59,10 +60,10 @@ pub fn lines(world: &World) -> Result<(), Violation> {
     }
 }
 
-/// The open rows are those of the subscribers who are online, on every node.
+/// Checks that the open rows on every node match the online subscribers.
 ///
 /// # Errors
-/// What differs.
+/// The differences.
 pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
     let online: BTreeSet<_> = world
         .lacs()
@@ -95,10 +96,10 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Every CoA and Disconnect request has been carried out, or its session is gone.
+/// Checks that every CoA and Disconnect request has been carried out, or that its session has ended.
 ///
 /// # Errors
-/// The node that still waits.
+/// A node with a pending request.
 pub fn orders(world: &World) -> Result<(), Violation> {
     let waits = |machine: &&Machine| {
         machine

@@ -1,4 +1,4 @@
-//! Nobody gets another's packets: a frame arrives at the call whose row it was made from.
+//! Invariant: a frame is delivered only to the call that it was built for, never to another subscriber.
 
 use super::Invariant;
 use crate::sim::{Fact, World};

@@ -1,5 +1,5 @@
-//! No two nodes use the trunk for one Ethernet pseudowire. While nothing else is wrong, a pseudowire is without a working
-//! trunk for less than a second, and it never loses its session.
+//! Invariant: at most one node uses the trunk for an Ethernet pseudowire. Without other faults, a pseudowire
+//! lacks a working trunk for less than a second. It never loses its session.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

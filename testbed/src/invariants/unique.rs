@@ -1,4 +1,4 @@
-//! No two subscribers who are online have the same address, nor the same tunnel and session.
+//! Invariant: no two online subscribers have the same address, or the same tunnel and session ID.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -1,8 +1,8 @@
-//! Half dead is dead: who has lost a way, to the LACs or to the core, owns nothing and is sent nothing while another surely has both. And
-//! nobody loses a group to one who can do no more.
+//! Invariant: a degraded node, which cannot reach the LACs or the core, owns no groups and gets no traffic
+//! while another node reliably reaches both. Groups never move to a node whose reachability is no better.
 //!
-//! What the nodes are measured by is the world's: when the routes were there. Time counts only while the one could be told, that is, while
-//! there is a leader who is in touch with a quorum, with him and with the other.
+//! The check uses the simulation's actual routes, not the nodes' view of them. Time accumulates only while a
+//! handover is possible, which needs a leader that is connected to a quorum and to both nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,31 +14,30 @@ use holdfast_protocol::Group;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-/// How often it is looked who has what.
 const LOOK: Duration = Duration::from_millis(100);
-/// For so long may a node go on that has lost a way.
+/// How long a degraded node may keep its groups and traffic.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Another has had both ways for longer than this.
+/// How long another node must have reached both the LACs and the core to count as reliable.
 const SURE: Duration = Duration::from_secs(8);
-/// For so long have those in touch been so, and their leader their leader.
+/// How long the leader and the connections between members must have been stable.
 const SETTLED: Duration = Duration::from_secs(3);
-/// Without established tunnels nobody has a LAC to reach; for so long there have been some.
+/// How long established tunnels must have existed. Without them, a node has no LAC to reach.
 const PEOPLED: Duration = Duration::from_secs(20);
-/// What a leader acts on may be so old: the time between two looks, and the silence after which a node is dead.
+/// Maximum age of the leader's information: one poll interval plus the failure timeout.
 const LATE: Duration = Duration::from_millis(600);
-/// A way that was gone for longer than this was lost.
+/// A route that is missing for longer than this counts as lost.
 const LOST: Duration = Duration::from_millis(1_100);
-/// Then it is not counted on before it has been back for so long.
+/// A lost route is trusted again only after it has been back for this long.
 const BACK: Duration = Duration::from_millis(5_700);
 
 #[derive(Debug, Default)]
 pub(super) struct Ways {
     looked: Duration,
-    /// Who leads, in which term, and since when.
+    /// The leader, its term, and when it was first seen.
     leader: Option<(u64, u64, Duration)>,
     /// Since when there have been established tunnels.
     peopled_since: Option<Duration>,
-    /// For how long somebody has gone on who should not.
+    /// How long each degraded node has wrongly kept groups or traffic.
     overdue: BTreeMap<u64, Duration>,
 }
 
@@ -102,7 +101,8 @@ impl Ways {
         self.peopled_since.is_some_and(|since| since + PEOPLED < now)
     }
 
-    /// The nodes that lack a way and should have given way to another, with what they do instead.
+    /// Returns the degraded nodes that should have handed over, each with a description of what it still
+    /// does.
     fn should_give_way(&self, world: &World) -> BTreeMap<u64, &'static str> {
         let now = world.now();
         let settled = |since: Option<Duration>| since.is_some_and(|since| since + SETTLED < now);
@@ -154,7 +154,7 @@ impl Ways {
         does.collect()
     }
 
-    /// A leader gives groups of a living node away: to those who can do more, and for sure.
+    /// Checks that the leader moves a running node's groups only to nodes with reliably better reachability.
     fn goes_to_the_better(&self, world: &World, leader: u64, from: u64, heirs: &[u64]) -> Result<(), String> {
         let now = world.now();
         let is_steady = |node: &u64| {

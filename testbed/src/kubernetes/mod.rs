@@ -1,12 +1,14 @@
-//! The chart on a real Kubernetes: whatever an operator does to it, subscribers notice nothing.
+//! The `kubernetes` command: tests that operations on the Helm chart in a real cluster do not disturb
+//! subscribers.
 //!
 //! ```text
-//!   Outside ── a router that speaks BGP with the members, LACs and a core behind it
-//!   Release ── the chart, installed, upgraded and rolled back by Helm alone
-//!   Stage ──── both, and what subscribers see while something is done
+//!   IspNetwork ──── a router that peers with the members over BGP, with LACs and a core behind it
+//!   HelmRelease ─── the chart, installed, upgraded and rolled back only through Helm
+//!   ChartFixture ── both, plus measurements of what subscribers see during an operation
 //! ```
 //!
-//! It destroys nodes. So it needs the name of a context, and uses nodes alone that are labelled for it.
+//! The command destroys nodes. It therefore requires an explicit context, and uses only nodes with a special
+//! label.
 
 mod outside;
 mod release;
@@ -23,10 +25,10 @@ use holdfast_lab::{cleanup, node_program};
 use release::Release;
 use stage::{Seen, Stage};
 
-/// Nodes without it are left alone.
+/// Only nodes with this label are used.
 pub const LABEL: &str = "holdfast.test/destroy=yes";
 
-/// Where the cluster is, and what only its owner can do.
+/// Options that select the Kubernetes cluster and supply its site-specific commands.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Place {
     /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed
@@ -76,7 +78,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Plays the scenarios one after the other. Exit code 1 if a subscriber lost his session or had to negotiate anew.
+    /// Runs the scenarios in sequence. The exit code is 1 if a session was lost or renegotiated.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         if self.list {
             for scenario in scenarios::ALL {
@@ -101,7 +103,7 @@ impl Options {
     }
 }
 
-/// Installs the chart, and plays the scenarios of these names on it; none: all.
+/// Installs the chart and runs the named scenarios, or all of them if `names` is empty.
 pub fn play(
     place: &Place,
     program: &Path,
@@ -128,7 +130,7 @@ pub fn play(
     Ok(stage.close())
 }
 
-/// As the manual has it.
+/// Formats the results as the Markdown table in the manual.
 pub fn table(seen: &[Seen]) -> String {
     let mut text =
         "| Operation | Sessions lost | Renegotiated | Longest gap | Duration |\n|---|---|---|---|---|\n"

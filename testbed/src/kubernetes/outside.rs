@@ -1,4 +1,5 @@
-//! What is around the Kubernetes nodes at an ISP: a router that speaks BGP with them, and behind it the carrier's LACs and the core.
+//! Emulates the ISP network around the Kubernetes nodes: a BGP router, with the carrier's LACs and the core
+//! behind it.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,34 +13,34 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::Signal;
 
-/// What LACs dial.
+/// The address that LACs dial.
 pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// The first LAC, and a host in the core.
 pub const LAC: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
-/// LACs, each with the address after that of the one before.
+/// Number of LACs. They have consecutive addresses.
 pub const LACS: u16 = 4;
 
-/// See the module.
+/// The router's BIRD and the LAC and core namespaces.
 #[derive(Debug)]
 pub struct Outside {
     bird: ProcessGroup,
     pub lac: Namespace,
     _core: Namespace,
     _folder: tempfile::TempDir,
-    /// The router's address among the nodes.
+    /// The router's address in the nodes' network.
     pub router: Ipv4Addr,
 }
 
 impl Outside {
-    /// `router`: see [`super::Place`]. `nodes`: by which addresses the members speak BGP.
+    /// Sets up the network. For `router`, see [`super::Place`]. `nodes` are the members' BGP addresses.
     pub fn build(router: &str, nodes: &[Ipv4Addr]) -> Result<Self> {
         let own = own_address(router, nodes)?;
         let lac = Namespace::create("lac")?;
         let core = Namespace::create("core")?;
         for (host, namespace, address) in [("hflac", &lac, LAC), ("hfcore", &core, CORE)] {
             let gateway = Ipv4Addr::from(u32::from(address) & !0xff | 1);
-            // Of an earlier run that was killed.
+            // Remove the link that a killed run may have left.
             let _ = on(router, &format!("ip link del {host}"));
             let peer = format!(
                 "ip link add {host} type veth peer name eth0 netns {}",
@@ -77,7 +78,7 @@ impl Outside {
 
 impl Drop for Outside {
     fn drop(&mut self) {
-        // In order, so that it takes its routes away.
+        // Stop BIRD gracefully, so that it removes its routes.
         let _ = self.bird.signal(Signal::SIGTERM);
         let _ = self.bird.wait(Duration::from_secs(5));
     }
@@ -94,7 +95,8 @@ fn own_address(router: &str, nodes: &[Ipv4Addr]) -> Result<Ipv4Addr> {
         .ok_or_else(|| Error::unmet(format!("the router has no way to the node {node}: {route}")))
 }
 
-/// Two routers of an ISP in one: it balances over all members that announce an address.
+/// Returns the BIRD configuration of the router, which serves both the LACs and the core with ECMP over all
+/// announcing members.
 fn speaker(own: Ipv4Addr, nodes: &[Ipv4Addr]) -> String {
     let mut text = format!(
         "log stderr all;\nrouter id {own};\nprotocol device {{ scan time 2; }}\n\
@@ -111,7 +113,7 @@ fn speaker(own: Ipv4Addr, nodes: &[Ipv4Addr]) -> String {
     text
 }
 
-/// A command on the router, its words separated by blanks.
+/// Builds a command that runs on the router. `words` are separated by spaces.
 pub fn command(router: &str, words: &str) -> Command {
     let mut words = router.split_whitespace().chain(words.split_whitespace());
     let mut command = Command::new(Path::new(words.next().unwrap_or("true")));

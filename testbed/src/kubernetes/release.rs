@@ -1,4 +1,4 @@
-//! The chart as an operator has it: installed, upgraded and rolled back by Helm, looked at by kubectl.
+//! Installs, upgrades and rolls back the chart with Helm, and inspects it with kubectl, as an operator would.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,14 +19,14 @@ use serde_json::{Value, json};
 use super::outside::{ANYCAST, CORE};
 use super::{LABEL, Place};
 
-/// How the names of our namespaces begin; Kubernetes takes minutes until one is gone, so each run has its own.
+/// Each run uses its own namespace, because Kubernetes takes minutes to delete one.
 const NAMESPACE: &str = "holdfast-test-";
 pub const NAME: &str = "lns";
-/// How long Helm may take for an order, and the members afterwards until each has its share.
+/// How long the members may take to reach the expected state after an operation.
 const PATIENCE: Duration = Duration::from_secs(600);
 const LOOK: Duration = Duration::from_millis(500);
 
-/// A router on none of the nodes' networks, as those of other racks are.
+/// A BGP neighbour outside all of the nodes' networks, like the router of another rack.
 const OTHER_RACK: &str = "10.99.0.1";
 
 /// The image of the previous release, which goes with that release's chart.
@@ -35,7 +35,7 @@ const PREVIOUS_TAG: &str = "previous";
 pub const PASSWORD: &str = "of all subscribers";
 pub const SECRET: &str = "of the tunnels";
 
-/// See the module.
+/// An installation of the chart in its own namespace.
 #[derive(Debug)]
 pub struct Release {
     context: String,
@@ -45,16 +45,16 @@ pub struct Release {
     values: Value,
     /// The image of the first installation.
     first_tag: &'static str,
-    /// Of the revision before.
+    /// The values of the previous revision.
     earlier: Value,
     storage_class: String,
-    /// Of the labelled nodes, by name.
+    /// The addresses of the labelled nodes, by name.
     pub nodes: BTreeMap<String, Ipv4Addr>,
 }
 
 impl Release {
-    /// Brings two images of the program to the nodes, `holdfast:test-1` and `holdfast:test-2`, and makes room for a release.
-    /// With `previous`, the binary of the previous release, that release is installed first.
+    /// Loads the binary onto the nodes as the images `holdfast:test-1` and `holdfast:test-2`, and creates the
+    /// namespace. With `previous`, the binary of the previous release, that release is installed first.
     pub fn prepare(context: &str, place: &Place, program: &Path, previous: Option<&Path>) -> Result<Self> {
         let folder = holdfast_lab::cleanup::temporary_folder("holdfast-kubernetes-")
             .map_err(|source| Error::io("temporary folder", source))?;
@@ -109,7 +109,7 @@ impl Release {
         }
     }
 
-    /// What an earlier run has left goes first.
+    /// Deletes the namespaces of earlier runs, then creates this run's namespace and Secret.
     fn make_room(&self) -> Result<()> {
         let all = self.kubectl(&["get", "namespaces", "--output=name"])?;
         let old = all.lines().filter_map(|name| name.strip_prefix("namespace/"));
@@ -126,7 +126,7 @@ impl Release {
     }
 
     fn clear(&self, namespace: &str) -> Result<()> {
-        // In order the last members would wait for each other.
+        // Force the deletion, because in a graceful shutdown the last members would wait for each other.
         let _ = self.kubectl(&[
             "delete",
             "pods",
@@ -140,7 +140,7 @@ impl Release {
             .map(drop)
     }
 
-    /// `helm install` with what a user has to say; `router`: that of the nodes.
+    /// Runs `helm install` with the values that a user must set. `router` is the nodes' BGP neighbour.
     pub fn install(&mut self, router: Ipv4Addr) -> Result<()> {
         let (key, value) = LABEL.split_once('=').expect("a label has a value");
         self.values = json!({
@@ -171,13 +171,13 @@ impl Release {
         self.helm("upgrade")
     }
 
-    /// Back to the revision before.
+    /// Rolls back to the previous revision.
     pub fn roll_back(&mut self) -> Result<()> {
         self.values = self.earlier.clone();
         run(self.order("rollback").args(["--wait", "--timeout=10m"])).map(drop)
     }
 
-    /// `helm test`: a call from within, through the anycast address to the core.
+    /// Runs `helm test`, which dials the anycast address from inside the cluster and pings the core.
     pub fn test(&self) -> Result<()> {
         run(self.order("test").arg("--logs")).map(drop)
     }
@@ -230,7 +230,7 @@ impl Release {
         self.kubectl(&["get", "pod", &pod, "--output=jsonpath={.spec.nodeName}"])
     }
 
-    /// What a member says to `holdfast COMMAND --json`.
+    /// Runs `holdfast COMMAND --json` in a member's pod and returns the parsed output.
     fn ask(&self, member: u8, command: &[&str]) -> Result<Value> {
         let pod = pod(member);
         let exec = ["exec", &pod, "--container=holdfast", "--", "holdfast"];
@@ -238,7 +238,8 @@ impl Release {
         serde_json::from_str(&text).map_err(Error::unmet)
     }
 
-    /// Waits until a member says something; a configuration takes the kubelets a minute or two.
+    /// Waits until the output of `command` on a member satisfies `is_said`. The kubelets need a minute or two
+    /// to deliver a new configuration.
     pub fn wait_for(&self, member: u8, command: &[&str], is_said: impl Fn(&Value) -> bool) -> Result<()> {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -256,7 +257,7 @@ impl Release {
         }
     }
 
-    /// Waits until so many members are in the cluster and no others, each with tunnels to serve, but the `witness` with none.
+    /// Waits until the cluster has exactly `members` live voters, and all except the `witness` own groups.
     pub fn settle_with(&self, members: u8, witness: Option<u8>) -> Result<()> {
         self.wait_for(1, &["cluster", "status"], |status| {
             let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
@@ -269,7 +270,7 @@ impl Release {
         })
     }
 
-    /// The same where all serve.
+    /// Like [`Self::settle_with`], without a witness.
     pub fn settle(&self, members: u8) -> Result<()> {
         self.settle_with(members, None)
     }
@@ -281,7 +282,7 @@ impl Drop for Release {
     }
 }
 
-/// The pod of a member, whose ids begin with 1.
+/// Returns a member's pod name. Member IDs start at 1.
 pub fn pod(member: u8) -> String {
     format!("{NAME}-{}", member - 1)
 }

@@ -1,4 +1,4 @@
-//! What an operator does, and what happens to him.
+//! The Kubernetes scenarios: upgrades, rollbacks, scaling, drains, and lost pods and nodes.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::outside;
 use super::release::{Release, pod};
 use super::stage::Stage;
 
-/// One thing that is done.
+/// A scenario's name, description and entry point.
 #[derive(Debug)]
 pub struct Scenario {
     pub name: &'static str,
@@ -20,7 +20,7 @@ pub struct Scenario {
     pub play: fn(&mut Stage) -> Result<()>,
 }
 
-/// All of them, in the order in which they can follow each other.
+/// All scenarios, in an order in which they can run on one installation.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "call",
@@ -78,7 +78,7 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// Those that are asked for; all where none is.
+/// Returns the named scenarios, or all of them if `names` is empty.
 pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, String> {
     let find = |name: &String| {
         let scenario = ALL.iter().find(|scenario| scenario.name == *name);
@@ -173,7 +173,8 @@ fn configuration(stage: &mut Stage) -> Result<()> {
     })
 }
 
-/// `helm test` dials with the new one at once, and comes in when the members have it as well.
+/// Changes the password. `helm test` uses the new one at once, and succeeds when the members have received it
+/// too.
 fn secret(stage: &mut Stage) -> Result<()> {
     stage.watch("another password in the Secret", |stage| {
         let patch = json!({ "stringData": { "password": "another one" } }).to_string();

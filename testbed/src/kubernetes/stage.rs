@@ -1,4 +1,5 @@
-//! A release with its subscribers, who notice everything.
+//! The test fixture of the Kubernetes scenarios: an installed chart with subscribers that measure each
+//! operation.
 
 use std::time::{Duration, Instant};
 
@@ -10,33 +11,32 @@ use super::Place;
 use super::outside::{ANYCAST, CORE, LAC, LACS, Outside};
 use super::release::{PASSWORD, Release, SECRET};
 
-/// How long all calls may take.
 const DIAL: Duration = Duration::from_secs(60);
-/// How long everything may take to give a sign of life in the end.
+/// Timeout of the liveness check after each operation.
 const CHECK: Duration = Duration::from_secs(35);
-/// What comes late is still seen.
+/// Extra observation time after an operation, to catch delayed effects.
 const AFTER: Duration = Duration::from_secs(3);
 const TUNNELS: u32 = 20;
 const PING_MS: u64 = 20;
 
-/// See the module.
+/// An installed chart with its network and subscribers.
 #[derive(Debug)]
 pub struct Stage {
     simulator: Simulator,
     pub release: Release,
     pub destroy: Option<String>,
-    /// Goes last: the simulator lives there.
+    /// Must be dropped after the simulator, which runs in its namespace.
     _outside: Outside,
-    /// Sessions lost and renegotiated until the last look.
+    /// Sessions lost and renegotiated before the current operation.
     before: (u64, u64),
     seen: Vec<Seen>,
 }
 
-/// What subscribers saw while something was done.
+/// The effect of one operation on the subscribers.
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub what: String,
-    /// Lost, or without an answer in the end.
+    /// Sessions that were lost or are unresponsive.
     pub lost: u64,
     pub renegotiated: u64,
     pub longest_gap_ms: f64,
@@ -44,7 +44,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// But for a gap.
+    /// Whether no session was lost or renegotiated. A traffic gap is allowed.
     pub fn is_nothing(&self) -> bool {
         self.lost == 0 && self.renegotiated == 0
     }
@@ -103,7 +103,7 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Does something to the release, and notes what subscribers see of it.
+    /// Runs an operation and records its effect on the subscribers.
     pub fn watch(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let begun = Instant::now();
         self.simulator.ask(&Command::Mark).map_err(Error::unmet)?;
@@ -127,7 +127,7 @@ impl Stage {
         Ok(())
     }
 
-    /// All that was seen.
+    /// Tears the fixture down and returns the results of all operations.
     pub fn close(mut self) -> Vec<Seen> {
         std::mem::take(&mut self.seen)
     }

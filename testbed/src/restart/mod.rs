@@ -1,8 +1,9 @@
-//! Kills a node with -9, starts it again on the same data, and lets its subscribers say whether they noticed.
+//! The `restart` command: kills a node with SIGKILL, restarts it on the same data, and checks that
+//! subscribers are unaffected.
 //!
-//! Every scenario has sessions that are established before the first kill. None of them may be lost or renegotiated,
-//! no control channel may be stuck, and in the end each must answer. Calls that arrive while the node dies may come
-//! late; those that fail are counted and told.
+//! Every scenario establishes sessions before the first kill. None may be lost or renegotiated, no control
+//! channel may be stuck, and all must respond at the end. Calls that arrive during a restart may be delayed.
+//! Those that fail are counted and reported.
 
 mod moments;
 mod stage;

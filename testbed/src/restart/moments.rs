@@ -1,4 +1,4 @@
-//! The moments at which a kill hurts most, each hit again and again.
+//! Restart scenarios that repeatedly kill the node at critical points of the protocol exchange.
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use super::verdict::Verdict;
 
 /// Subscribers besides the established ones, for the calls of a round.
 const EXTRA: u32 = 200;
-/// How long a moment may take to come.
+/// Timeout for a trigger to fire.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The node stays away for a random time up to this.
+/// Upper bound of the node's random downtime.
 const LONGEST_DOWN: Duration = Duration::from_secs(1);
-/// Calls of a round in which not the number but the moment counts.
+/// Calls per round in scenarios that test timing rather than load.
 const FEW: u32 = 40;
 
-/// When to kill.
+/// The point at which the node is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HardMoment {
-    /// A burst of messages is out and none, or few, of them acknowledged.
+    /// A burst of messages has been sent, and few or none are acknowledged.
     Unacknowledged,
     /// A HELLO has just been acknowledged.
     Hello,
-    /// Within 200 calls placed in 0.1 s.
+    /// During a burst of 200 calls in 0.1 s.
     Burst,
     /// Clients hold their Configure-Ack, or the node holds its own until the session is durable.
     Held,
@@ -124,7 +124,7 @@ fn kill_after_opening(stage: &mut Stage) -> Result<(), Error> {
     stage.await_kill(PATIENCE)
 }
 
-/// Arms the kill, done by the simulator itself so that nothing comes between.
+/// Arms a kill trigger. The simulator sends the signal itself, to avoid any delay.
 fn arm(stage: &mut Stage, moment: Moment, count: u64, delay: Duration) -> Result<(), Error> {
     let pid = stage.pid();
     stage.simulator.ask(&Command::Disarm)?;

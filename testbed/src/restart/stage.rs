@@ -1,4 +1,4 @@
-//! A node, a simulator and the sessions between them, on which a scenario plays.
+//! Test fixture for restart scenarios: a node and a simulator with established sessions.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,34 +14,35 @@ use super::verdict::Verdict;
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long calls may take to come up or fail once the node stays up: the client's patience and more.
+/// Timeout for calls to come up or fail once the node stays up. Longer than the PPP client's retries.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(100);
-/// How long everything may take to give a sign of life: a LAC's full cycle of retransmissions and more.
+/// Timeout of the liveness check. Longer than a LAC's full retransmission cycle.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
-/// A LAC gives up 31 s after the last acknowledgement. So that no LAC is lost to the frequency of the kills alone,
-/// the node is left alone where it has owed an acknowledgement for so long, milliseconds.
+/// Kills pause while a message has been unacknowledged for this many milliseconds. A LAC gives up after 31 s,
+/// and must not do so merely because the kills are frequent.
 const BREATH: u64 = 2_000;
-/// New calls come through so many LACs.
+/// Number of simulated LACs.
 const LACS: u16 = 4;
 
-/// What a scenario is played with.
+/// Parameters of a restart scenario.
 #[derive(Clone, Debug)]
 pub struct Setting {
     /// The `holdfast` program.
     pub program: PathBuf,
-    /// The `holdfast-testbed` program, of which the simulator becomes a process; without it it is a thread.
+    /// The `holdfast-testbed` binary, to run the simulator as a process. If `None`, the simulator is a
+    /// thread.
     pub testbed: Option<PathBuf>,
     pub seed: u64,
-    /// Kills.
+    /// Number of kills.
     pub rounds: u32,
-    /// Sessions established before the first one.
+    /// Sessions established before the first kill.
     pub sessions: u32,
     pub tunnels: u32,
     /// The node's data are removed before each start, to prove that the scenario finds lost sessions.
     pub sabotage: bool,
 }
 
-/// Why a scenario could not be played to its end.
+/// An error that aborted a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -52,7 +53,7 @@ pub enum Error {
     Io(#[from] std::io::Error),
 }
 
-/// The players.
+/// The node, the simulator and the statistics of a running scenario.
 #[derive(Debug)]
 pub struct Stage {
     node: NodeUnderTest,
@@ -101,7 +102,7 @@ impl Stage {
         })
     }
 
-    /// The node's process.
+    /// Returns the node's PID.
     pub fn pid(&self) -> u32 {
         self.node
             .daemon
@@ -115,7 +116,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The simulator's trigger was to kill the node: whether it did; else it is killed now.
+    /// Waits for the simulator's trigger to kill the node. On timeout, counts a missed trigger and kills the
+    /// node directly.
     pub fn await_kill(&mut self, within: Duration) -> Result<(), Error> {
         if self.node.daemon.wait_gone(within) {
             self.kills += 1;
@@ -135,13 +137,13 @@ impl Stage {
         Ok(())
     }
 
-    /// Starts the node again and waits for nothing, so that the next kill may catch it starting.
+    /// Restarts the node without waiting, so that the next kill may hit its startup.
     pub fn spawn(&mut self) -> Result<(), Error> {
         self.prepare()?;
         Ok(self.node.daemon.spawn()?)
     }
 
-    /// With sabotage, loses the node's data.
+    /// Deletes the node's data if `sabotage` is set.
     fn prepare(&self) -> Result<(), Error> {
         if self.sabotage {
             std::fs::remove_dir_all(self.node.data_folder())?;
@@ -154,7 +156,7 @@ impl Stage {
         std::thread::sleep(longest.mul_f64(self.rng.random()));
     }
 
-    /// Lets the node catch up with LACs that are about to lose patience.
+    /// Waits until the node has acknowledged overdue messages, so that no LAC times out.
     pub fn breathe(&mut self) -> Result<(), Error> {
         self.simulator
             .wait_until("an acknowledgement", CHECK_TIMEOUT, |report| {
@@ -163,7 +165,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until no call is on its way; whether that came about.
+    /// Waits until no call setup is in progress. Returns `false` on timeout.
     pub fn settle(&mut self) -> Result<bool, Error> {
         match self
             .simulator
@@ -176,7 +178,7 @@ impl Stage {
         }
     }
 
-    /// Asks everybody and judges. Where something is wrong the node's folder is kept.
+    /// Runs a liveness check and returns the result. Preserves the node's directory on failure.
     pub fn finish(mut self, scenario: &str, setting: &Setting) -> Result<Verdict, Error> {
         self.settle()?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;

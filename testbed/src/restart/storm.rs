@@ -1,4 +1,5 @@
-//! Many sessions, new calls all the time, kills at random moments, one after the other.
+//! Restart scenario that repeatedly kills the node at random times, with many sessions and a steady stream of
+//! new calls.
 
 use std::time::Duration;
 
@@ -10,21 +11,21 @@ use super::verdict::Verdict;
 
 /// Subscribers besides the established ones, for the calls that arrive meanwhile.
 const EXTRA: u32 = 400;
-/// Calls that arrive in each round, and how fast: some are always on their way.
+/// New calls per round. They are paced so that some setups are always in progress.
 const CALLS: u32 = 60;
 const CALL_RATE: f64 = 40.0;
 /// Calls that end in each round.
 const HANG_UPS: u32 = 30;
-/// Up and down times are drawn between nothing and this; now and then a kill catches the node while it starts.
+/// Upper bounds of the random uptime and downtime. Some kills hit the node during startup.
 const LONGEST_UP: Duration = Duration::from_millis(2500);
 const LONGEST_DOWN: Duration = Duration::from_millis(600);
-/// A long absence, of those that an operator causes.
+/// Upper bound of a long downtime, such as an operator would cause.
 const ABSENCE: Duration = Duration::from_secs(8);
-/// One round in so many has such an absence.
+/// Every Nth round has a long downtime.
 const ABSENCE_EVERY: u32 = 10;
 
-/// `setting.sessions` sessions on `setting.tunnels` tunnels while new calls arrive; the node is killed
-/// `setting.rounds` times in a row.
+/// Kills the node `setting.rounds` times while it has `setting.sessions` sessions on `setting.tunnels`
+/// tunnels and new calls arrive.
 pub fn restart_storm(setting: &Setting) -> Result<Verdict, Error> {
     let mut stage = Stage::open(setting, EXTRA)?;
     for round in 0..setting.rounds {

@@ -1,4 +1,4 @@
-//! What the subscribers of a scenario say.
+//! Result of a restart scenario, as observed by the subscribers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,14 +12,14 @@ pub struct Verdict {
     pub scenario: String,
     pub seed: u64,
     pub kills: u32,
-    /// Kills that the moment waited for did not bring about, because it did not come.
+    /// Kills that were sent directly because their trigger never fired.
     pub moments_missed: u32,
     pub sessions_established: u64,
     pub sessions_open: u64,
-    /// Established sessions that ended without the subscriber's asking.
+    /// Established sessions that ended unexpectedly.
     pub sessions_lost: u64,
     pub losses: BTreeMap<String, u64>,
-    /// Established sessions on which the node negotiated anew.
+    /// Established sessions that the node renegotiated.
     pub sessions_renegotiated: u64,
     /// Open sessions whose LCP echo or whose ping is not answered in the end.
     pub sessions_silent: u64,
@@ -29,25 +29,25 @@ pub struct Verdict {
     pub addresses_duplicated: u64,
     /// Calls that neither came up nor failed.
     pub calls_pending: u64,
-    /// Calls on their way when the node was killed that did not survive it: no violation, but worth a look.
+    /// Call setups that failed because of a kill. They are reported, but are not a violation.
     pub calls_failed: u64,
     pub failures: BTreeMap<String, u64>,
-    /// The longest time that a session's pings, one a second, went without an answer.
+    /// Longest time without a ping reply in any session. Sessions ping once per second.
     pub longest_gap_ms: u64,
-    /// From starting the process to its listening, milliseconds.
+    /// Time from process start until the node listens, in milliseconds.
     pub start_p50_ms: f64,
     pub start_p99_ms: f64,
-    /// Data and log of the node, kept because something is wrong.
+    /// Directory with the node's data and log, preserved after a failure.
     pub evidence: Option<PathBuf>,
 }
 
 impl Verdict {
-    /// Whether nobody noticed anything.
+    /// Returns whether there were no violations.
     pub fn passed(&self) -> bool {
         self.violations().is_empty()
     }
 
-    /// What must not have happened but did.
+    /// Describes each kind of violation that occurred.
     pub fn violations(&self) -> Vec<String> {
         [
             (self.sessions_lost, "established sessions lost"),

@@ -1,4 +1,4 @@
-//! What is going to happen, in order of time; what is due at one time happens in the order in which it was noted.
+//! The simulation's event queue, ordered by time. Events with the same time keep their insertion order.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl<T> Agenda<T> {
         self.next += 1;
     }
 
-    /// The next thing to happen, if it does not happen after `end`.
+    /// Removes and returns the next event, unless it is later than `end`.
     pub fn pop_until(&mut self, end: Duration) -> Option<(Duration, T)> {
         let entry = self.entries.first_entry()?;
         let (time, _) = *entry.key();

@@ -1,4 +1,4 @@
-//! `holdfast-testbed sim`: runs seeds, and says how to repeat the one that fails.
+//! The `sim` command: runs simulation seeds, and prints the command that reproduces a failure.
 
 use std::error::Error;
 use std::ops::Range;
@@ -41,7 +41,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Runs the seeds. The exit code is 1 where a property did not hold.
+    /// Runs the seeds. The exit code is 1 if an invariant was violated.
     pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
         let first = self.seed.unwrap_or_else(|| rand::random::<u64>() >> 24);
         let minutes = self.minutes;

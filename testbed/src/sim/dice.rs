@@ -1,13 +1,15 @@
-//! Whatever is random in the simulation, from its seed.
+//! The simulation's seeded random number generator.
 
 use std::time::Duration;
 
-/// A source of random choices. The same seed chooses the same. SplitMix64: millions of choices are made.
+/// A deterministic random number generator. It uses SplitMix64 for speed, because a run draws millions of
+/// numbers.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// Each part of the world draws from a source of its own, so that one more draw here changes nothing there.
+    /// Creates the generator of one component. Each has its own stream, so that an extra draw in one does not
+    /// affect the others.
     pub fn new(seed: u64, part: u64) -> Self {
         let mut mixed = Self(seed ^ part.wrapping_mul(0x9e6c_63d0_876a_9a69));
         Self(mixed.seed())
@@ -21,7 +23,7 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// From 0 to `end` - 1; 0 where there is nothing to choose from.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.seed() % end.max(1)
     }
@@ -30,12 +32,12 @@ impl Dice {
         self.below(len as u64) as usize
     }
 
-    /// Whether something happens that does so `per_mille` times in a thousand.
+    /// Returns `true` with a probability of `per_mille` in 1,000.
     pub fn happens(&mut self, per_mille: u64) -> bool {
         per_mille > 0 && self.below(1000) < per_mille
     }
 
-    /// A time between two, in steps of a microsecond.
+    /// Returns a duration from `least` to `most`, with microsecond resolution.
     pub fn between(&mut self, least: Duration, most: Duration) -> Duration {
         let span = most.saturating_sub(least).as_micros() as u64;
         least + Duration::from_micros(self.below(span + 1))

@@ -1,4 +1,4 @@
-//! What happens in the world and some property may be about.
+//! Events that the simulation records for the invariant checkers.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use holdfast_cluster::replica::Members;
 use holdfast_ppp_client::Fall;
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// One tunnel of a LAC, from its SCCRQ on. Ids are used again, these are not.
+/// Identifies one tunnel of a LAC, from its SCCRQ on. Unlike tunnel IDs, these numbers are never reused.
 pub type Attempt = u64;
 
-/// A call of a LAC, in the same way.
+/// Identifies one call of a LAC. Never reused.
 pub type CallNumber = u32;
 
-/// What a datagram for a LAC is about, as only the simulation knows.
+/// The tunnel or call that produced a datagram for a LAC. This is simulation metadata and not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum About {
-    /// A control message of this tunnel of ours.
+    /// A control message of the tunnel with this LNS-side ID.
     Tunnel(TunnelId),
     /// The acknowledgement of a discarded message of this tunnel.
     RideThrough(TunnelId),
@@ -26,20 +26,20 @@ pub enum About {
     Call(CallNumber),
 }
 
-/// Why a subscriber who was online is not any more.
+/// Why an established session or tunnel ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The subscriber hung up, or the LAC cleared the call, closed the tunnel or restarted.
     Wanted,
     /// The LAC's control channel got no answer.
     GaveUp,
-    /// The LNS started a negotiation anew.
+    /// The LNS renegotiated the link.
     Renegotiated,
     /// The LNS ended the link.
     Terminated,
-    /// The LNS cleared the call, and what it said.
+    /// The LNS cleared the call with this reason.
     Cleared(String),
-    /// The LNS closed the tunnel, and what it said.
+    /// The LNS closed the tunnel with this reason.
     Closed(String),
 }
 
@@ -53,10 +53,11 @@ impl From<Fall> for Loss {
     }
 }
 
-/// What a node does with the counters of a session. `heard` are nodes that have surely answered its query.
+/// An event in a node's handling of traffic counters. `heard` lists the nodes that have certainly answered
+/// its query.
 #[derive(Debug)]
 pub enum Billing {
-    /// A process has read its files, and counts from now on.
+    /// A process has loaded its counter files and starts counting.
     Began,
     Forwarded {
         id: String,
@@ -85,7 +86,7 @@ pub enum Billing {
     },
 }
 
-/// A fact. Times are those of the step in which it is told.
+/// An event for the invariant checkers. Its time is that of the step that reports it.
 #[derive(Debug)]
 pub enum Fact {
     /// A node sends a control message of a tunnel.
@@ -109,9 +110,9 @@ pub enum Fact {
         node: u64,
         tunnel: TunnelId,
         session: SessionId,
-        /// As the table has it.
+        /// The session's row in the table.
         row: Arc<SessionRow>,
-        /// As the session's core was last told.
+        /// The version of the row that the session's state machine last received.
         known: Arc<SessionRow>,
         octets: Vec<u8>,
     },
@@ -119,11 +120,11 @@ pub enum Fact {
     ControlAtLac {
         lac: usize,
         attempt: Attempt,
-        /// Our id of the tunnel that sent it.
+        /// The LNS's ID of the tunnel that sent the message.
         tunnel: TunnelId,
         nr: u16,
     },
-    /// A PPP frame arrives at a call; `serial` is the number of the call that it was meant for.
+    /// A PPP frame arrives at call `serial`. It was generated for call `meant_for`.
     FrameAtLac { lac: usize, serial: u32, meant_for: u32 },
     /// A subscriber's interface comes up.
     ClientUp {
@@ -139,42 +140,42 @@ pub enum Fact {
         serial: CallNumber,
         loss: Loss,
     },
-    /// A LAC's tunnel ended without its will.
+    /// A LAC's tunnel ended unexpectedly.
     TunnelLost {
         lac: usize,
         attempt: Attempt,
         loss: Loss,
     },
-    /// A LAC that had no tunnel wants one.
+    /// A LAC without a tunnel starts to open one.
     TunnelWanted { lac: usize },
     /// A tunnel of a LAC is up.
     TunnelUp { lac: usize },
-    /// A line that the cluster had dialled is no more, as its far end sees it.
+    /// A site-to-site link went down, as seen by the remote LNS.
     LineDown { line: usize, loss: Loss },
-    /// A far end, or the next LNS, gives a link up whose echoes got no answer.
+    /// A remote LNS or the next LNS drops a link because its LCP echoes were not answered.
     EchoesLost { line: usize },
-    /// A far end has given up a tunnel, because a message got no answer.
+    /// A remote LNS dropped a tunnel because a message was not acknowledged.
     FarGaveUp { line: usize },
     /// A node's table changed.
     Effect { node: u64, effect: Effect },
-    /// The Raft group has other members, as a node sees it that has `applied` so much.
+    /// The Raft membership changed, as seen by a node at log index `applied`.
     Members { applied: u64, members: Members },
-    /// A node has had a turn of its table.
+    /// A node's session table has run one iteration.
     Turn { node: u64 },
-    /// A node lets a subscriber in.
+    /// A node accepts a subscriber's login.
     Granted {
         tunnel: TunnelId,
         session: SessionId,
         address: Ipv4Addr,
     },
-    /// PPP begins with a subscriber, or goes on where his link is open.
+    /// PPP starts for a session, or resumes if its link is already open.
     Begun { tunnel: TunnelId, session: SessionId },
-    /// The table has refused what was wanted for a session.
+    /// The table has rejected a proposed change to a session.
     Refused { tunnel: TunnelId, session: SessionId },
-    /// A RADIUS server says that a subscriber may come in.
+    /// A RADIUS server sends an Access-Accept.
     Accepted {
         user: Vec<u8>,
-        /// Borne by no other Accept.
+        /// The Class attribute, which is unique to this Access-Accept.
         class: Vec<u8>,
     },
     /// A node has received a Disconnect-Request for this call.
@@ -184,22 +185,22 @@ pub enum Fact {
         sequence: u64,
         kind: AccountingKind,
         id: String,
-        /// Of a Stop: from the subscriber.
+        /// Bytes from the subscriber, if the record is a Stop.
         octets: Option<u64>,
     },
-    /// A node may show what has been forwarded of a session's traffic, by all nodes as far as it knows.
+    /// A session's traffic total over all nodes, as one node would report it.
     Counted { node: u64, id: String, octets: u64 },
-    /// Only in runs that check the bills.
+    /// Recorded only in runs that check billing.
     Billing { node: u64, what: Billing },
-    /// A leader gives away what a living node owns, because others can do more.
+    /// The leader moves the groups of a degraded node to healthier nodes.
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
     /// A node has encrypted MPPE packets, from this position up to this number.
     KeysUsed {
         from: holdfast::dataplane::mppe::Chain,
         until: u64,
     },
-    /// A process ends by itself.
+    /// A process exits without being killed.
     Died { node: u64, why: String },
-    /// A node passes a datagram on, that had gone `before` so often from node to node.
+    /// A node relays a datagram that has already been relayed `before` times.
     Relayed { node: u64, before: u32 },
 }

@@ -1,4 +1,5 @@
-//! Another LNS, which commits nothing: the far end of a line that the cluster dials itself, or one to which it passes sessions on.
+//! Simulates a remote LNS without a session table: the peer of a site-to-site tunnel, or the next LNS of
+//! tunnel switching.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -15,17 +16,17 @@ use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId
 use super::dice::Dice;
 use super::facts::{Fact, Loss};
 
-/// The first of them; the last octet tells them from the LACs.
+/// Last address octet of the first remote LNS. This octet distinguishes remote LNSs from LACs.
 const FIRST: u8 = 200;
-/// How long a tunnel that is over goes on acknowledging (RFC 2661 §5.7).
+/// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
 pub const MOURNING: Duration = Duration::from_secs(31);
 /// A silent tunnel gets a HELLO after this time.
 const HELLO_INTERVAL: Duration = Duration::from_secs(15);
-/// Between its echoes, and from the last of so many that got no answer to the end of the link.
+/// Interval between LCP echoes. A link ends one interval after `ECHO_FAILURES` unanswered echoes.
 pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
 pub const ECHO_FAILURES: u32 = 3;
 
-/// Where the far end of a line is; the next LNS comes behind the last.
+/// Returns the address of the remote LNS of site `line`. The next LNS has the index after the last site.
 pub fn address(line: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(203, 0, 113, FIRST + line as u8), 1701))
 }
@@ -46,14 +47,14 @@ struct Call {
     link: Option<Link>,
 }
 
-/// See the module.
+/// A simulated remote LNS with its tunnels.
 #[derive(Debug)]
 pub struct Far {
     pub line: usize,
     pub address: SocketAddr,
-    /// Whether this is no line's end, but where subscribers are served.
+    /// `true` for the next LNS, which terminates subscriber sessions, and `false` for a site-to-site peer.
     serves: bool,
-    /// Calls that it has taken: each subscriber gets an address of his own.
+    /// Number of accepted calls, used to give each a unique address.
     taken: u32,
     tunnels: Vec<Tunnel>,
     echoes: bool,
@@ -77,19 +78,19 @@ impl Far {
         }
     }
 
-    /// Sessions that are open.
+    /// Returns the number of open sessions.
     pub fn links_up(&self) -> usize {
         let calls = self.tunnels.iter().flat_map(|tunnel| &tunnel.calls);
         let links = calls.filter_map(|call| call.link.as_ref());
         links.filter(|link| link.row().is_some()).count()
     }
 
-    /// Whether this is the end of a line: one is to be open.
+    /// Returns whether this is a site-to-site peer, which should have one open link.
     pub fn is_of_line(&self) -> bool {
         !self.serves
     }
 
-    /// A datagram of the cluster.
+    /// Processes a datagram from the cluster.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
@@ -101,7 +102,7 @@ impl Far {
                     None => self.take_first(now, packet.body),
                 };
                 if let Some(tunnel) = wanted {
-                    // What is not in order is dropped, as it should be.
+                    // Invalid messages are dropped.
                     let _ = self.tunnels[tunnel].connection.handle_input(now, datagram);
                 }
             }
@@ -119,7 +120,7 @@ impl Far {
         self.settle(now);
     }
 
-    /// An SCCRQ opens a tunnel; its repeat is the tunnel's business.
+    /// Opens a tunnel for a new SCCRQ. For a retransmitted SCCRQ, returns the index of the existing tunnel.
     fn take_first(&mut self, now: Duration, body: &[u8]) -> Option<usize> {
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &Context::default()) else {
             return None;
@@ -167,7 +168,7 @@ impl Far {
         self.tunnels.iter().flat_map(of).flatten().chain(links).min()
     }
 
-    /// Datagrams for the cluster.
+    /// Removes and returns the datagrams for the cluster.
     pub fn take_out(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.out)
     }
@@ -218,7 +219,7 @@ impl Far {
             if links.contains(&Loss::GaveUp) {
                 self.facts.push(Fact::EchoesLost { line });
             }
-            // The subscribers of the next LNS tell of themselves.
+            // The LACs report losses of switched sessions, so the next LNS does not.
             let told = lost.into_iter().chain(links).filter(|_| !self.serves);
             self.facts.extend(told.map(|loss| Fact::LineDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
@@ -261,7 +262,8 @@ impl Tunnel {
         }
     }
 
-    /// Why open links are over, if any are. `number` is that of the latest call.
+    /// Handles a tunnel event, and returns a loss reason for each open link that it ends. `number` identifies
+    /// the latest call.
     fn on_event(
         &mut self,
         now: Duration,
@@ -299,7 +301,7 @@ impl Tunnel {
         }
     }
 
-    /// Forgets calls; as many losses as links were open.
+    /// Removes the matching calls, and returns `loss` once for each that had an open link.
     fn end(&mut self, loss: &Loss, which: impl Fn(&Call) -> bool) -> Vec<Loss> {
         let over = self.calls.extract_if(.., |call| which(call));
         let open = over.filter(|call| call.link.as_ref().is_some_and(|link| link.row().is_some()));

@@ -1,4 +1,4 @@
-//! What goes wrong.
+//! The faults that the simulation injects, and their random selection.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::world::{Order, Request, World};
 /// A wall clock shows anything between 1970 and the year 2100.
 const WALL_CLOCK_MAX: Duration = Duration::from_secs(4_100_000_000);
 
-/// BFD needs so many milliseconds, from and to, to notice that a link is dead.
+/// Minimum and maximum time for BFD to detect a dead link.
 pub const NOTICED: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(400));
 
-/// The cluster grows up to so many voters.
+/// Maximum number of voters when the cluster grows.
 const VOTERS_MAX: usize = 5;
 
-/// Something that goes wrong, and for how long.
+/// A fault to inject, with its duration.
 #[derive(Clone, Debug)]
 pub enum Fault {
     Die {
@@ -33,16 +33,16 @@ pub enum Fault {
         node: u64,
         lasts: Duration,
     },
-    /// The leader stops, and with it what another node has proposed; that one dies and is soon back. The leader hands on what it
-    /// had been given when it resumes.
+    /// The leader is paused with another node's proposals pending. That node crashes and restarts. The leader
+    /// processes the old proposals when it resumes.
     StopLeader {
         leader: u64,
         other: u64,
         dies_after: Duration,
         lasts: Duration,
     },
-    /// What a node has proposed is late, and the node dies and is back before the others have noticed: the proposals of its past
-    /// arrive among those of its next process.
+    /// A node's proposals are delayed, and the node restarts before the others detect a failure. The
+    /// proposals of its old process then arrive among those of the new one.
     Overtaken {
         leader: u64,
         other: u64,
@@ -58,12 +58,12 @@ pub enum Fault {
         ways: Vec<(Place, Place)>,
         lasts: Duration,
     },
-    /// The other way round.
+    /// A firewall blocks streams between nodes, while datagrams pass.
     CutStreams {
         ways: Vec<(Place, Place)>,
         lasts: Duration,
     },
-    /// Links to the routers of one side fail, of all nodes where it is the router that restarts.
+    /// Links to the router of one side fail. A router restart affects all nodes.
     Links {
         nodes: Vec<u64>,
         side: Side,
@@ -80,21 +80,21 @@ pub enum Fault {
         node: u64,
         ahead: Duration,
     },
-    /// The wall clock is set; at its zero it shows `epoch`.
+    /// The wall clock is set to `epoch` plus the monotonic clock.
     SetWallClock {
         node: u64,
         epoch: Duration,
     },
-    /// Groups move, or the lead, because somebody says so.
+    /// An operator command moves groups or the leadership.
     Ordered {
         node: u64,
         request: Request,
     },
-    /// The group grows or shrinks.
+    /// Members are added or removed.
     Members {
         orders: Vec<Order>,
     },
-    /// A node is gone for good, and replaced by a new one.
+    /// A node is lost permanently and replaced by a new one.
     DiskLost {
         node: u64,
         orders: Vec<Order>,
@@ -105,7 +105,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// How long it may disturb everybody.
+    /// Returns how long the fault may disrupt the whole cluster.
     pub fn lasts(&self) -> Duration {
         match self {
             Self::Die { lasts, .. }
@@ -118,7 +118,7 @@ impl Fault {
             | Self::CutStreams { lasts, .. }
             | Self::SlowDisk { lasts, .. } => *lasts,
             Self::ClockJump { ahead, .. } => *ahead,
-            // Then others take over, if there are any: see `World::look_at_links`.
+            // After BFD detection, other nodes take over if there are any: see `World::look_at_links`.
             Self::Links { lasts, .. } => NOTICED.1.min(*lasts),
             Self::Shuffle
             | Self::SetWallClock { .. }
@@ -129,12 +129,13 @@ impl Fault {
         }
     }
 
-    /// Draws the next one for a world. Long, since it has an arm for each kind, with its share.
+    /// Chooses the next fault at random. The match has one arm per kind, and the size of its range is the
+    /// kind's weight.
     pub fn draw(dice: &mut Dice, world: &World) -> Self {
         let in_service = world.machines().filter(|machine| !machine.is_retired());
         let nodes: Vec<u64> = in_service.map(|machine| machine.id()).collect();
         let any = dice.pick(&nodes).expect("there are nodes");
-        // The leader is hit more often than its share.
+        // Choose the leader more often than other nodes.
         let node = world.leader().filter(|_| dice.happens(400)).unwrap_or(any);
         let lac = dice.index(world.lacs().len().max(1));
         let death = if dice.happens(500) {
@@ -154,7 +155,7 @@ impl Fault {
         if world.is_wayward() && dice.happens(300) {
             return go_astray(dice, node, &nodes);
         }
-        // Members come and go in some runs only.
+        // Only some runs change the membership.
         let kinds = if world.is_reconfigured() { 132 } else { 114 };
         match dice.below(kinds) {
             0..24 => Self::Die {
@@ -223,7 +224,7 @@ impl Fault {
     }
 }
 
-/// Links to routers fail, or streams between nodes.
+/// Chooses a failure of router links or of the streams between nodes.
 fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
     if dice.happens(200) {
         return Fault::CutStreams {
@@ -251,7 +252,7 @@ fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
     }
 }
 
-/// A node and another one, or all others, no longer hear each other, or one no longer hears the other.
+/// Chooses the paths of a partition between `node` and one or all other nodes, in one or both directions.
 pub(super) fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, Place)> {
     let others: Vec<u64> = nodes.iter().copied().filter(|other| *other != node).collect();
     let chosen = match dice.happens(500) {
@@ -275,14 +276,14 @@ pub(super) fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, 
     ways
 }
 
-/// Grows a small group, shrinks a large one, or replaces a node whose disk is lost.
+/// Grows a small cluster, shrinks a large one, or replaces a node whose disk is lost.
 fn reconfigure(dice: &mut Dice, world: &World) -> Fault {
     let removable = world.removable();
     let voters = world.members().voters.len();
     let next = world.next_node();
     let lost = dice.pick(&removable);
     match lost {
-        // What is left of two would not be a quorum.
+        // With two voters, the survivor would have no quorum.
         Some(node) if voters >= 3 && dice.happens(400) => {
             let mut orders = vec![Order::Add(next), Order::Remove(node)];
             if dice.happens(500) {
@@ -310,7 +311,7 @@ mod tests {
     use super::*;
     use crate::sim::Setup;
 
-    /// What a fault is, without its numbers.
+    /// Names the kind of a fault, ignoring its parameters.
     fn kind(fault: &Fault) -> &'static str {
         match fault {
             Fault::Die {

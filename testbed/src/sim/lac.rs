@@ -1,6 +1,8 @@
-//! A LAC that never gives up: it opens a tunnel, places a call for each of its subscribers, and begins anew whatever ends.
+//! Simulates a LAC that opens a tunnel, places a call for each subscriber, and redials whenever a call or the
+//! tunnel ends.
 //!
-//! The control connection is the protocol crate's own, in its opening role; a LAC commits nothing, so all that it has may leave.
+//! It uses the protocol crate's control connection as the initiator. A LAC has no session table, so it sends
+//! all output at once.
 
 mod sequence;
 
@@ -24,27 +26,28 @@ const OUTGOING: usize = 3;
 /// How often, per mille, a LAC uses L2TPv3.
 const WITH_L2TPV3: u64 = 300;
 
-/// Bytes of the cookie of such a LAC.
+/// Cookie length of L2TPv3 LACs, in bytes.
 pub(super) const COOKIE: usize = 8;
 
-/// How long a LAC goes on acknowledging in a tunnel that is over (RFC 2661 §5.7).
+/// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
 const MOURNING: Duration = Duration::from_secs(31);
 
-/// How often, per mille, its subscribers stay away when a LAC has restarted, or after hanging up during ride-through.
+/// Probability, per mille, that subscribers never redial after a LAC restart, or after hanging up during
+/// ride-through.
 const STAY_AWAY: u64 = 200;
 
-/// A subscriber who wants to be online.
+/// Dialling state of a subscriber.
 #[derive(Clone, Copy, Debug)]
 enum Subscriber {
     Waiting {
         until: Duration,
     },
     Calling,
-    /// He does not come back.
+    /// The subscriber never redials.
     Away,
 }
 
-/// See the module.
+/// A simulated LAC with one tunnel and its subscribers.
 #[derive(Debug)]
 pub struct Lac {
     pub number: usize,
@@ -60,16 +63,16 @@ pub struct Lac {
     attempt: Attempt,
     established: bool,
     has_left: bool,
-    /// When the next tunnel is opened, if this one is over; until then it goes on acknowledging.
+    /// When to open a new tunnel after this one has closed. The closed tunnel keeps acknowledging until then.
     reopen_at: Option<Duration>,
-    /// Tunnels that are over and still acknowledge.
+    /// Closed tunnels that still acknowledge retransmissions, with their expiry times.
     mourned: Vec<(Duration, Connection)>,
     subscribers: Vec<Subscriber>,
-    /// Who is behind each call.
+    /// Subscriber index of each call.
     of_call: BTreeMap<SessionId, usize>,
     settings: Settings,
     next_serial: CallNumber,
-    /// When something is next done of the LAC's or a subscriber's own will.
+    /// Time of the next random action of the LAC or a subscriber.
     whim_at: Option<Duration>,
     whim_every: Duration,
     dice: Dice,
@@ -77,7 +80,7 @@ pub struct Lac {
     facts: Vec<Fact>,
 }
 
-/// From where a LAC sends.
+/// Returns the source address of a LAC.
 pub fn address(number: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::from(0xc633_6400 + number as u32), 1701))
 }
@@ -120,7 +123,7 @@ impl Lac {
             of_call: BTreeMap::new(),
             subscribers: vec![Subscriber::Waiting { until: now }; subscribers],
             settings,
-            // A number that no call of another LAC has.
+            // Call serial numbers are unique across LACs.
             next_serial: (number as CallNumber) << 24,
             whim_at: Some(now + whim_every),
             whim_every,
@@ -130,7 +133,7 @@ impl Lac {
         }
     }
 
-    /// From now on nobody hangs up any more.
+    /// Stops the random actions, such as hang-ups.
     pub fn calm_down(&mut self) {
         self.whim_at = None;
     }
@@ -158,7 +161,7 @@ impl Lac {
         self.established && self.subscribers_up() == wanting.count() && are_answered
     }
 
-    /// What keeps it from being all up, for a report.
+    /// Describes the state of the tunnel and its calls for a failure report.
     pub fn describe(&self) -> String {
         let calls: Vec<_> = self
             .line
@@ -176,7 +179,7 @@ impl Lac {
         )
     }
 
-    /// LNS's session id and address of each subscriber who is online.
+    /// Returns the LNS's tunnel and session IDs and the address of each online subscriber.
     pub fn online(&self) -> impl Iterator<Item = (TunnelId, SessionId, Ipv4Addr)> + '_ {
         let tunnel = self.line.connection.peer().tunnel;
         self.line.calls.values().filter_map(move |call| {
@@ -185,7 +188,7 @@ impl Lac {
         })
     }
 
-    /// A datagram from the LNS.
+    /// Processes a datagram from the LNS.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8], about: About) {
         let translated = self
             .v3
@@ -199,7 +202,7 @@ impl Lac {
                         return;
                     }
                     self.is_ridden_through = matches!(about, About::RideThrough(_));
-                    // What is not in order is dropped, as it should be.
+                    // Invalid messages are dropped.
                     let _ = self.line.connection.handle_input(now, datagram);
                     self.note_control(packet.header.nr, about);
                 } else {
@@ -229,8 +232,8 @@ impl Lac {
         self.settle(now);
     }
 
-    /// A LAC that uses an id again may take what the LNS still says in the earlier tunnel for a message of the new one. No LNS can
-    /// prevent that, so nothing is to be seen of it here.
+    /// Returns whether a message belongs to an earlier tunnel with the same ID. A real LAC that reuses an ID
+    /// might accept it in the new tunnel. No LNS can prevent that, so the simulation drops such messages.
     fn is_of_earlier(&self, ns: u16, about: About) -> bool {
         match self.line.connection.peer().tunnel {
             Some(tunnel) => ![About::Tunnel(tunnel), About::RideThrough(tunnel)].contains(&about),
@@ -238,7 +241,7 @@ impl Lac {
         }
     }
 
-    /// What an earlier tunnel of the same id still says is not about this one.
+    /// Records a received control message, unless it belongs to an earlier tunnel with the same ID.
     fn note_control(&mut self, nr: u16, about: About) {
         if let About::Tunnel(tunnel) = about
             && self.line.connection.peer().tunnel == Some(tunnel)
@@ -294,7 +297,7 @@ impl Lac {
             .min()
     }
 
-    /// Datagrams for the LNS.
+    /// Removes and returns the datagrams for the LNS.
     pub fn take_out(&mut self) -> Vec<Vec<u8>> {
         let out = std::mem::take(&mut self.out);
         match &mut self.v3 {
@@ -307,8 +310,8 @@ impl Lac {
         std::mem::take(&mut self.facts)
     }
 
-    /// It loses its memory and opens a tunnel anew, from the same port and under the same id or another one. Sometimes
-    /// its subscribers stay away: nobody takes the place of what the LNS still has of them.
+    /// Discards all state and opens a new tunnel from the same port, with the same or a new ID. Sometimes the
+    /// subscribers do not redial, so that no new call replaces their stale sessions on the LNS.
     pub fn restart(&mut self, now: Duration) {
         self.end_calls(now, &Loss::Wanted);
         if self.dice.happens(STAY_AWAY) {
@@ -339,7 +342,7 @@ impl Lac {
         self.facts.push(Fact::TunnelWanted { lac: self.number });
     }
 
-    /// All of its subscribers ask for an echo, and one does what it likes.
+    /// Sends an LCP echo for every subscriber, and performs one random action.
     pub fn bustle(&mut self, now: Duration) {
         if self.whim_at.is_some() {
             self.line
@@ -351,7 +354,8 @@ impl Lac {
         }
     }
 
-    /// Mostly a subscriber asks for an echo; some renegotiate or hang up, and the LAC clears a call or, rarely, closes the tunnel.
+    /// Performs a random action: usually an LCP echo, sometimes a renegotiation, a hang-up or a CDN, and
+    /// rarely a StopCCN.
     fn follow_whim(&mut self, now: Duration) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
         let Some(session) = self.dice.pick(&sessions) else {
@@ -545,7 +549,7 @@ impl Lac {
         let first = self.out.len();
         let mourned = self.mourned.iter_mut().map(|(_, connection)| connection);
         for connection in mourned.chain([&mut self.line.connection]) {
-            // What befalls a tunnel that is over is of no interest.
+            // Discard the events of closed tunnels.
             while connection.poll_event().is_some() {}
             connection.accept(now, connection.progress());
             while let Some(datagram) = connection.poll_transmit(now) {

@@ -1,24 +1,25 @@
-//! The links between nodes and routers: each node has one towards the LACs and one towards the core.
+//! Simulates the links between nodes and routers. Each node has one link towards the LACs and one towards the
+//! core.
 //!
 //! ```text
 //!   packets   ─────┐ lost ............................ ┌─────
 //!   routes    ───────────┐ gone .............................. ┌─────
 //!                  └ BFD ┘                             └─ BGP ─┘
 //! ```
-//! What fails in one direction alone loses its routes as well: BFD wants to be heard at both ends. From then on the router sends nothing
-//! to the node, and the node's kernel has no route.
+//! A one-way failure also removes the routes, because BFD needs both directions. The router then sends
+//! nothing to the node, and the node's kernel has no route.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Where a link leads to.
+/// The network that a link leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     Lacs,
     Core,
 }
 
-/// What a link does not carry.
+/// The direction in which a failed link drops packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
     Everything,
@@ -31,23 +32,23 @@ pub enum Lost {
 pub struct Break {
     pub lost: Lost,
     pub lasts: Duration,
-    /// How long BFD takes.
+    /// Time until BFD detects the failure.
     pub noticed_after: Duration,
-    /// How long BGP takes when packets pass again.
+    /// Time for BGP to restore the routes after the link recovers.
     pub settled_after: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Link {
-    /// Nothing gets to the node until then.
+    /// Packets to the node are dropped until this time.
     deaf_until: Duration,
-    /// Nothing gets away from it until then.
+    /// Packets from the node are dropped until this time.
     mute_until: Duration,
-    /// Times without routes, in order and without overlap.
+    /// Periods without routes, sorted and non-overlapping.
     gaps: Vec<Gap>,
 }
 
-/// A time without routes.
+/// A period without routes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
     pub from: Duration,
@@ -60,7 +61,7 @@ impl Gap {
     }
 }
 
-/// See the module.
+/// Failure state of all router links, by node and side.
 #[derive(Debug, Default)]
 pub struct Links(BTreeMap<(u64, Side), Link>);
 
@@ -74,7 +75,7 @@ impl Links {
         if failure.lost != Lost::ToNode {
             link.mute_until = end.max(link.mute_until);
         }
-        // What is over before BFD notices costs no route.
+        // A failure that ends before BFD detects it does not remove routes.
         if failure.noticed_after < failure.lasts {
             link.add(Gap {
                 from: now + failure.noticed_after,
@@ -83,7 +84,7 @@ impl Links {
         }
     }
 
-    /// All are whole again.
+    /// Repairs all links.
     pub fn heal(&mut self, now: Duration) {
         for link in self.0.values_mut() {
             (link.deaf_until, link.mute_until) = (Duration::ZERO, Duration::ZERO);
@@ -94,14 +95,14 @@ impl Links {
         }
     }
 
-    /// The latest time without routes that has begun.
+    /// Returns the current or most recent period without routes.
     pub fn last_gap(&self, now: Duration, node: u64, side: Side) -> Option<Gap> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         gaps.iter().rev().find(|gap| gap.from <= now).copied()
     }
 
-    /// When the latest time without routes began, if what lay between it and the one before does not count where it was no longer than
-    /// `pause`.
+    /// Returns the start of the latest route outage. Outages that are at most `pause` apart are treated as
+    /// one.
     pub fn troubled_since(&self, now: Duration, node: u64, side: Side, pause: Duration) -> Option<Duration> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         let mut begun = gaps.iter().rev().filter(|gap| gap.from <= now);
@@ -127,7 +128,7 @@ impl Links {
         link.is_none_or(|link| link.mute_until <= now && self.has_routes(now, node, side))
     }
 
-    /// When the last of all routes is back, as far as is known.
+    /// Returns when the last scheduled route outage ends.
     pub fn whole_from(&self) -> Duration {
         let ends = self.0.values().filter_map(|link| Some(link.gaps.last()?.until));
         ends.max().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What carries datagrams: loss, duplication, reordering, delay, and ways that are cut, also in one direction.
+//! The simulated network: loss, duplication, reordering, delay, and partitions in one or both directions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,35 +6,35 @@ use std::time::Duration;
 use super::dice::Dice;
 use super::setup::Weather;
 
-/// After so long a silence a connection between nodes is given up.
+/// A connection between nodes is dropped after this long without traffic.
 const SILENCE: Duration = Duration::from_secs(2);
-/// The kernel sends again what was lost on a connection.
+/// Delay that a TCP retransmission adds.
 const RETRANSMITTED: Duration = Duration::from_millis(200);
 
-/// An end of a way.
+/// An endpoint in the simulated network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     Node(u64),
     Lac(usize),
 }
 
-/// See the module.
+/// The network between the nodes, and between nodes and LACs.
 #[derive(Debug)]
 pub struct Network {
     inside: Weather,
     outside: Weather,
-    /// Ways that carry nothing until a time, by their direction.
+    /// Blocked paths by (source, destination), each with the time at which it recovers.
     cut: BTreeMap<(Place, Place), Duration>,
-    /// The same for datagrams alone.
+    /// Paths that are blocked only for datagrams.
     without_datagrams: BTreeMap<(Place, Place), Duration>,
-    /// The same for streams alone.
+    /// Paths that are blocked only for streams.
     without_streams: BTreeMap<(Place, Place), Duration>,
     /// Every packet between nodes takes this much longer.
     distance: Duration,
-    /// The router's hash function has changed so often.
+    /// Number of changes to the router's ECMP hash.
     shuffles: u64,
     dice: Dice,
-    /// Over everything that was sent, in order: two runs of one seed have the same.
+    /// Hash of all packets sent, in order. Two runs with the same seed have the same digest.
     digest: u64,
 }
 
@@ -62,25 +62,25 @@ impl Network {
         self.distance = distance;
     }
 
-    /// Nothing goes this way until a time.
+    /// Blocks all traffic from `from` to `to` until `until`.
     pub fn cut(&mut self, from: Place, to: Place, until: Duration) {
         let end = self.cut.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
-    /// Datagrams do not go this way until a time, while streams do.
+    /// Blocks datagrams, but not streams, from `from` to `to` until `until`.
     pub fn cut_datagrams(&mut self, from: Place, to: Place, until: Duration) {
         let end = self.without_datagrams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
-    /// Streams do not go this way until a time, while datagrams do.
+    /// Blocks streams, but not datagrams, from `from` to `to` until `until`.
     pub fn cut_streams(&mut self, from: Place, to: Place, until: Duration) {
         let end = self.without_streams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
-    /// From when on everything passes between two places, both ways, as far as is known.
+    /// Returns when the last block between two endpoints ends, in either direction.
     pub fn whole_from(&self, one: Place, other: Place) -> Duration {
         let cuts = [&self.cut, &self.without_datagrams, &self.without_streams];
         let ends = cuts
@@ -89,7 +89,7 @@ impl Network {
         ends.flatten().max().copied().unwrap_or_default()
     }
 
-    /// All ways are whole again and nothing gets lost any more.
+    /// Ends all partitions, loss, duplication and reordering.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.without_datagrams.clear();
@@ -99,12 +99,12 @@ impl Network {
         }
     }
 
-    /// The router finds other ways for half of the flows.
+    /// Changes the router's ECMP hash, which moves about half of the flows.
     pub fn shuffle(&mut self) {
         self.shuffles += 1;
     }
 
-    /// Which of the announcing nodes a LAC's flow goes to.
+    /// Returns the announcing node to which ECMP sends a LAC's flow.
     pub fn route(&self, lac: usize, announcing: &[u64]) -> Option<u64> {
         let mut best = None;
         for node in announcing {
@@ -120,8 +120,8 @@ impl Network {
         best.map(|(_, node)| node)
     }
 
-    /// Sends a datagram: how long each copy of it takes that arrives. Between nodes, streams are used for all but one copy
-    /// of each probe; they lose nothing, they are only late.
+    /// Sends a packet, and returns the delay of each copy that arrives. Nodes use streams for everything but
+    /// one copy of each heartbeat. On a stream, packet loss only adds delay.
     pub fn send(
         &mut self,
         now: Duration,
@@ -134,7 +134,7 @@ impl Network {
         let of_streams = self.without_streams.get(&(from, to)).filter(|_| stream);
         let cut = self.cut.get(&(from, to)).max(of_streams);
         if let Some(left) = cut.and_then(|until| until.checked_sub(now)) {
-            // A connection outlives a short silence, and then brings what was said during it.
+            // A connection survives a short partition, and delivers the data afterwards.
             let late = left + self.dice.between(Duration::ZERO, RETRANSMITTED);
             return if stream && left < SILENCE {
                 vec![late]

@@ -1,4 +1,5 @@
-//! Tells injected panics from real ones. The engines contain both, so only the panic hook sees a real one.
+//! Distinguishes injected panics from real ones. The engines catch both, so only the panic hook can detect a
+//! real one.
 
 use std::cell::Cell;
 use std::sync::Once;
@@ -9,7 +10,7 @@ thread_local! {
     static REAL: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// From now on, real panics of this thread are remembered, and injected ones are not printed.
+/// Installs a panic hook that records real panics per thread and does not print injected ones.
 pub fn watch() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

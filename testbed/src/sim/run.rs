@@ -1,4 +1,4 @@
-//! One seed, from the first SCCRQ to the last check.
+//! Runs the simulation for one seed, from the first SCCRQ to the final checks.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -12,16 +12,17 @@ use super::setup::Setup;
 use super::world::World;
 use crate::invariants::{Invariants, Violation};
 
-/// After the trouble: new calls have to work by then.
+/// New calls must succeed within this time after the fault phase.
 const NEW_SERVICE: Duration = Duration::from_secs(30);
-/// Everybody has noticed everything by then: a LAC's HELLO, and 31 s without an answer to one.
+/// Time after the fault phase until all peers have detected all failures. Covers a LAC's HELLO interval plus
+/// 31 s of retransmissions.
 const QUIET: Duration = Duration::from_secs(120);
 /// A closed tunnel stays in the table for 31 s, to acknowledge retransmissions.
 const CLEANUP: Duration = Duration::from_secs(40);
-/// What was done on purpose before a failure, for the report.
+/// Number of recent injected faults in a failure report.
 const TRAIL: usize = 12;
 
-/// What became of a run.
+/// Result of one simulation run.
 #[derive(Debug)]
 pub struct Run {
     pub seed: u64,
@@ -30,27 +31,27 @@ pub struct Run {
     pub steps: u64,
     /// Members that were added or removed.
     pub orders: u64,
-    /// Over all that was sent.
+    /// Hash of all packets sent.
     pub digest: u64,
     /// The sum over all nodes.
     pub metrics: Arc<Metrics>,
     pub failure: Option<Failure>,
 }
 
-/// A property that did not hold.
+/// An invariant violation.
 #[derive(Debug)]
 pub struct Failure {
     pub invariant: &'static str,
     pub at: Duration,
     pub what: String,
-    /// What went wrong on purpose before.
+    /// The last faults injected before the violation.
     pub trail: Vec<String>,
 }
 
 /// Runs a seed.
 pub fn run(setup: &Setup) -> Run {
     let mut world = World::new(setup.clone());
-    // A panic of a core is a finding like others. The world is only looked at after it.
+    // Report a panic like any other violation. Afterwards the world is only read.
     let outcome = catch_unwind(AssertUnwindSafe(|| play(&mut world, setup)));
     let violation = outcome.unwrap_or_else(|_| panics::check()).err();
     let failure = violation.map(|Violation { invariant, what }| Failure {
@@ -77,7 +78,7 @@ pub fn run(setup: &Setup) -> Run {
     }
 }
 
-/// What happened, but for the turns of the tables, which are without number.
+/// Prints all facts except the very frequent `Fact::Turn`.
 fn print_facts(now: Duration, facts: &[Fact]) {
     for fact in facts.iter().filter(|fact| !matches!(fact, Fact::Turn { .. })) {
         println!("{:.6} {fact:?}", now.as_secs_f64());
@@ -104,7 +105,7 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     world.calm_down();
     let fresh = world.add_lac();
     until(world, setup.troubled + NEW_SERVICE)?;
-    // Where addresses are few, stale sessions have them for longer.
+    // With a small pool, stale sessions may hold all addresses for longer than this.
     if !setup.tight {
         crate::invariants::service::new_calls(world, fresh)?;
     }

@@ -1,4 +1,5 @@
-//! The cast and the weather of one run, as its seed has it.
+//! Derives the parameters of a simulation run from its seed: topology, features, fault kinds and network
+//! conditions.
 
 use std::net::Ipv4Addr;
 use std::ops::Range;
@@ -10,7 +11,7 @@ use ipnet::Ipv4Net;
 use super::Bug;
 use super::dice::Dice;
 
-/// What the network does to a datagram, per mille, and how long it takes.
+/// Loss, duplication and reordering rates per mille, and the minimum and maximum delay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Weather {
     pub loss: u64,
@@ -20,19 +21,20 @@ pub struct Weather {
     pub most: Duration,
 }
 
-/// See the module.
+/// Parameters of one simulation run.
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub seed: u64,
-    /// The first members, from 1 on. Who comes later has a higher id.
+    /// Number of initial members, with IDs from 1. Nodes added later get higher IDs.
     pub nodes: u64,
-    /// A member that owns nothing, and that no LAC reaches.
+    /// ID of the witness, which owns no groups and gets no LAC traffic.
     pub witness: Option<u64>,
-    /// Whether members come and go.
+    /// Whether members are added and removed.
     pub reconfigured: bool,
-    /// Whether nodes mostly die for so short a time that nobody else notices.
+    /// Whether most crashes are too short for the other nodes to detect.
     pub hasty: bool,
-    /// Whether links to the routers fail, and streams between nodes while datagrams pass.
+    /// Whether the faults include failed router links, and blocked streams between nodes while datagrams
+    /// pass.
     pub wayward: bool,
     /// Whether nodes become slow and timers change; see [`super::Sickness`].
     pub sick: bool,
@@ -42,49 +44,51 @@ pub struct Setup {
     pub outages: bool,
     /// Whether the routers of the core offer a default route, which leads to no LAC.
     pub default_route: bool,
-    /// Of each node.
+    /// Shards per node.
     pub shards: usize,
-    /// Whether actors panic and RADIUS servers send orders.
+    /// Whether actor panics, and CoA and Disconnect requests, are injected.
     pub meddled: bool,
     pub lacs: usize,
     pub subscribers: usize,
-    /// Lines that the cluster dials itself.
+    /// Number of site-to-site tunnels.
     pub lines: usize,
     /// Static Ethernet pseudowires, on the VLANs from 1 on.
     pub pseudowires: u16,
-    /// Virtual time with faults; quiet time follows.
+    /// Length of the fault phase in virtual time. A quiet phase follows.
     pub troubled: Duration,
-    /// Between the nodes.
+    /// Network conditions between the nodes.
     pub inside: Weather,
-    /// Between the LACs and the nodes.
+    /// Network conditions between the LACs and the nodes.
     pub outside: Weather,
-    /// Whether another LNS serves the subscribers of the first LAC.
+    /// Whether the first LAC's sessions are switched to a next LNS.
     pub onward: bool,
     /// Mean time between two faults.
     pub fault_every: Duration,
-    /// Whether the LNS sends echoes. Over a lossy network some session misses three in a row.
+    /// Whether the LNS sends LCP echoes. Off on a lossy network, where some session would miss three in a
+    /// row.
     pub echoes: bool,
     pub snapshot_entries: usize,
-    /// Where addresses come from.
+    /// Prefixes of the address pool.
     pub pool: Vec<Ipv4Net>,
     /// Whether the pool has hardly more addresses than there are subscribers.
     pub tight: bool,
-    /// How long a node forwards without following the group. Where addresses are scarce, short enough that those which a removed
-    /// node may still forward for are free again before the run ends.
+    /// How long an isolated node keeps forwarding. With a small pool the limit is shorter, so that addresses
+    /// in hold-down for a removed node become free before the run ends.
     pub isolation_limit: Duration,
     /// Whether all nodes pick addresses from the same slice, so that the table has to refuse many.
     pub crowded: bool,
-    /// Whether RADIUS servers judge half of the subscribers; else all are known to the nodes.
+    /// Whether RADIUS authenticates half of the subscribers. Otherwise all are local users.
     pub radius: bool,
     /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
     pub billing: bool,
     pub bug: Option<Bug>,
-    /// The time whose facts are printed.
+    /// Range of virtual time whose facts are printed.
     pub trace: Option<Range<Duration>>,
 }
 
 impl Setup {
-    /// A run of `minutes` with faults. Without a number of nodes the seed has one: mostly three, or two and a witness, or five.
+    /// Derives a run with `minutes` of faults. If `nodes` is `None`, the seed chooses: usually three nodes,
+    /// otherwise two and a witness, or five.
     pub fn of_seed(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
         let setup = Self::with_short_faults(seed, nodes, minutes, bug);
         match setup.nodes > 1 && bug.map_or(seed % 16 == 15, Bug::is_of_ride_through) {
@@ -93,7 +97,8 @@ impl Setup {
         }
     }
 
-    /// The same run with long losses of the quorum as its faults. It lasts three times as long, to have several of them.
+    /// Replaces the run's faults with long losses of the quorum, and triples the fault phase so that several
+    /// fit.
     pub fn with_outages(self) -> Self {
         let troubled = self.troubled * if self.outages { 1 } else { 3 };
         Self {
@@ -121,12 +126,13 @@ impl Setup {
         let lossy = dice.happens(500);
         let percent = |dice: &mut Dice, yes: bool| if yes { dice.below(50) } else { 0 };
         let (lacs, subscribers) = (2 + dice.index(4), 2 + dice.index(6));
-        // Of its own dice: what was drawn here later than the rest changes none of it.
+        // Parameters that were added later use separate generators, so that they do not change the other
+        // parameters of a seed.
         let mut dice_of_pool = Dice::new(seed, 4);
         let tight = dice_of_pool.happens(500);
         let mut dice_of_ways = Dice::new(seed, 7);
         let crowded = dice_of_pool.happens(300) || bug == Some(Bug::BlockLeasedTwice);
-        // What else is planted is found without this, in fewer seeds.
+        // Planted bugs unrelated to reachability are found in fewer seeds without link faults.
         let wayward = bug.map_or(dice_of_ways.happens(700), Bug::is_of_ways);
         Self {
             seed,
@@ -182,7 +188,8 @@ impl Setup {
             trace: None,
         }
     }
-    /// The members that a node's configuration names when it first starts; none where it has to be added to a group that exists.
+    /// Returns the members in a node's configuration at its first start. Empty for a node that joins an
+    /// existing cluster.
     pub fn first_members(&self, node: u64) -> Vec<u64> {
         let all = 1..=self.nodes;
         if all.contains(&node) {
@@ -193,7 +200,8 @@ impl Setup {
     }
 }
 
-/// A pool for so many subscribers who have no address of their own: the smallest that is large enough, or one in which nobody gets in another's way.
+/// Returns a pool for `subscribers` dynamic addresses: the smallest sufficient prefix if `tight`, otherwise a
+/// /20.
 fn pool(tight: bool, subscribers: usize) -> Ipv4Net {
     let network = Ipv4Addr::new(100, 64, 0, 0);
     let fits = |length: &u8| (1 << (32 - length)) >= subscribers + 3;

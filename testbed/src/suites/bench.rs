@@ -1,5 +1,6 @@
-//! The quick bench of the data path: no threshold, but both servers forward, the fast path does, and the results are as documented. And a small
-//! outage, after which every session is up.
+//! Smoke test of the benchmarks, without performance thresholds. It checks that Holdfast, l2tpns and the fast
+//! path forward packets, that the JSON output has the documented format, and that all sessions recover from a
+//! small outage.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +14,10 @@ use super::{Context, Outcome};
 use crate::bench::results::{Document, FORMAT};
 use crate::bench::{BY_KERNEL, Kind, quick_cells};
 
-/// Two minutes of measurements, on a slow machine.
+/// Allows for two minutes of measurements on a slow machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// Sessions that come back at once.
+/// Number of sessions that reconnect at once.
 const OUTAGE_SESSIONS: &str = "500";
 
 pub fn run(context: &Context) -> Outcome {
@@ -60,7 +61,7 @@ fn measure(node: &Path) -> Outcome {
     outcome
 }
 
-/// The exit code of a benchmark says whether its sessions came up, stayed up and forwarded their packets.
+/// Runs a benchmark. It exits successfully if its sessions came up, stayed up and forwarded their packets.
 fn succeeds(node: &Path, arguments: &[&str]) -> Result<(), String> {
     let mut command = against(node, arguments);
     let (succeeded, transcript) = transcribe(&mut command, LIMIT);
@@ -68,10 +69,12 @@ fn succeeds(node: &Path, arguments: &[&str]) -> Result<(), String> {
     if succeeded { Ok(()) } else { Err(transcript) }
 }
 
-/// Percent of the packets that have to have taken the fast path: the first may meet a neighbour who is not known yet.
+/// Minimum percentage of packets on the fast path. The first packets may miss it because their neighbour is
+/// not resolved yet.
 const FAST_LEAST: f64 = 90.0;
 
-/// Whether the file is as documented, every cell has a figure of each server, and the fast path did the work in its own.
+/// Checks that the results have the documented format, that each server forwarded packets in every case, and
+/// that the fast path cases used the fast path.
 fn judge(text: &str) -> Result<(), String> {
     let document: Document = serde_json::from_str(text).map_err(|error| format!("{error}: {text}"))?;
     if document.format != FORMAT {
@@ -103,7 +106,8 @@ fn judge(text: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    /// A document in which every cell has these values of Holdfast and of l2tpns, and this part of the packets took the fast path.
+    /// Builds results in which every case has the rate `ours` for Holdfast and `theirs` for l2tpns, with
+    /// `fast` percent on the fast path.
     fn document(ours: f64, theirs: f64, fast: f64) -> String {
         let values = |server: &str, value: f64| {
             serde_json::json!({

@@ -1,4 +1,5 @@
-//! Suites that are one call of cargo: format and lints. And how a command is run whose output is told only if it fails.
+//! The rustfmt and clippy suites, and functions that run a command and capture its output for failure
+//! reports.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -11,7 +12,7 @@ use holdfast_lab::process::ProcessGroup;
 
 use super::{Context, Outcome};
 
-/// A build that has not ended by now never will.
+/// A build that takes longer is assumed to hang.
 pub const LIMIT: Duration = Duration::from_secs(1500);
 
 pub fn fmt(context: &Context) -> Outcome {
@@ -39,7 +40,7 @@ pub fn clippy(context: &Context) -> Outcome {
     Outcome::single("cargo clippy", succeed(&context.workspace, &arguments))
 }
 
-/// Runs cargo and turns a failure into its output.
+/// Runs cargo. On failure, the error is cargo's output.
 pub fn succeed(workspace: &Path, arguments: &[&str]) -> Result<(), String> {
     match cargo(workspace, arguments) {
         (true, _) => Ok(()),

@@ -1,4 +1,5 @@
-//! The Helm chart without a cluster: what it renders is right for Kubernetes and for Holdfast, and a mistake in the values is named.
+//! Tests the Helm chart without a cluster: the rendered manifests must be valid for Kubernetes and Holdfast,
+//! and invalid values must produce clear errors.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Context, Outcome};
 
-/// The oldest and the newest Kubernetes that the validator knows.
+/// The oldest and newest Kubernetes versions that the validator supports.
 const VERSIONS: [&str; 2] = ["1.25", "1.37"];
 
 pub fn run(context: &Context) -> Outcome {
@@ -47,7 +48,7 @@ pub fn run(context: &Context) -> Outcome {
     })
 }
 
-/// What an operator with everything writes.
+/// Returns chart values that use all features.
 fn values() -> Value {
     json!({
         "replicas": 5,
@@ -183,7 +184,8 @@ impl Chart {
         Ok(())
     }
 
-    /// Argo CD and Flux render again and again, and would make changes of any difference.
+    /// Checks that rendering is deterministic. Argo CD and Flux render repeatedly, and would deploy any
+    /// difference.
     fn repeats(&self) -> Result<()> {
         let first = self.render("helm", &values(), &[])?;
         expect_that(first == self.render("helm", &values(), &[])?, || {
@@ -200,7 +202,8 @@ impl Chart {
         })
     }
 
-    /// Without what the Prometheus Operator adds, which the validator does not know.
+    /// Validates the manifests against the Kubernetes schemas. Omits the Prometheus Operator's resources,
+    /// which the validator does not support.
     fn validate(&self) -> Result<()> {
         let mut plain = values();
         plain["monitoring"] = json!({ "dashboard": true });
@@ -292,7 +295,7 @@ impl Chart {
         expect_that(secrets.count() == 0, || "a template makes a Secret".into())
     }
 
-    /// As a pod would read it.
+    /// Runs `holdfast check` on the rendered configuration, with a pod's environment.
     fn is_taken_by(&self, program: &Path) -> Result<()> {
         let objects = self.objects(&values())?;
         let map = objects
@@ -327,7 +330,7 @@ impl Chart {
         })
     }
 
-    /// What the manual has its readers begin with.
+    /// Renders the first example values of `docs/kubernetes.md`.
     fn takes_the_manuals(&self) -> Result<()> {
         let page = include_str!("../../../docs/kubernetes.md");
         let values = page

@@ -1,4 +1,4 @@
-//! Suites that are commands of this program, run as people run them.
+//! Suites that run testbed subcommands as a user would: `demo`, `sim`, `restart`, `chaos` and `faults`.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ const CHAOS_LIMIT: Duration = Duration::from_secs(900);
 /// One scenario with 1,000 sessions, including the build that `upgrade` needs.
 const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(2400);
 const SOAK_LIMIT: Duration = Duration::from_secs(4500);
-/// One scenario of each kind of bed between routers of another make.
+/// One scenario for each lab topology, with FRR as the routers.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
 const WITH_L2TPV3: &[&str] = &[
     "chaos",
@@ -35,7 +35,7 @@ const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
 const FAULTS_LIMIT: Duration = Duration::from_secs(400);
 
-/// What people see first, with root and without.
+/// Runs each variant of the demo, whether it needs root or not.
 pub fn demo(context: &Context) -> Outcome {
     context.with_node(|node| {
         let play = |arguments: &[&str]| succeed(&mut against(node, arguments), DEMO_LIMIT);
@@ -49,7 +49,8 @@ pub fn demo(context: &Context) -> Outcome {
     })
 }
 
-/// Seeds that nobody has run before; the first one is printed, and a failure says how to repeat it.
+/// Runs the simulation with new random seeds. It prints the first seed, and the command that reproduces a
+/// failure.
 pub fn sim(context: &Context) -> Outcome {
     let (seeds, seconds, limit) = if context.long {
         ("10000", "900", LONG_SIM_LIMIT)
@@ -61,7 +62,7 @@ pub fn sim(context: &Context) -> Outcome {
     Outcome::single("sim", succeed(&mut command, limit))
 }
 
-/// The storm beside the hard moments: both spend most of their time waiting for clocks.
+/// Runs the restart storm in parallel with the timed kills, because both mostly wait for timers.
 pub fn restart(context: &Context) -> Outcome {
     let others = ["unacknowledged", "hello", "burst", "held", "opened"];
     context.with_node(|node| {
@@ -126,14 +127,14 @@ pub fn faults(context: &Context) -> Outcome {
     context.with_node(|node| scenarios(node, &["faults"], FAULTS_LIMIT))
 }
 
-/// This program with other arguments, to be run against this program of a node.
+/// Returns a testbed command with `arguments` that tests the `holdfast` binary `node`.
 pub fn against(node: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(own_program());
     command.args(arguments).arg("--program").arg(node);
     command
 }
 
-/// A command of this program that prints a line `ok NAME: ...` or `FAIL NAME: ...` for each of its scenarios.
+/// Runs a testbed command, and collects the `ok NAME: ...` or `FAIL NAME: ...` line of each scenario.
 fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
     let (succeeded, transcript) = transcribe(&mut against(node, arguments), limit);
     let mut outcome = Outcome::default();
@@ -141,7 +142,7 @@ fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
         if line.starts_with("ok  ") {
             outcome.add(line.trim(), Ok(()));
         } else if let Some(failed) = line.strip_prefix("FAIL ") {
-            // Its own lines first, which the summary repeats.
+            // Put the scenario's own lines first, because the summary shows the start of the error.
             let details = transcript
                 .lines()
                 .skip(at + 1)
@@ -159,7 +160,7 @@ fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
     outcome
 }
 
-/// Runs a command of this program; its exit code decides.
+/// Runs a command, and fails with its output if the exit code is not 0.
 pub fn succeed(command: &mut Command, limit: Duration) -> Result<(), String> {
     match transcribe(command, limit) {
         (true, transcript) => {

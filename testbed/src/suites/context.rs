@@ -1,4 +1,4 @@
-//! What the test command gives each suite.
+//! The options and shared state that the test command passes to each suite.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,18 +10,18 @@ use super::Outcome;
 use crate::kubernetes::Place;
 use crate::test_command::Progress;
 
-/// See the module.
+/// Options of the current test run.
 #[derive(Debug)]
 pub struct Context {
     /// The directory of the workspace's `Cargo.toml`.
     pub workspace: PathBuf,
-    /// What the name of a lab test has to contain.
+    /// Only lab tests whose name contains this string run.
     pub filter: String,
     /// All scenarios and more seeds, instead of one scenario of each kind.
     pub long: bool,
-    /// Where the chart may be installed.
+    /// The Kubernetes cluster on which the chart may be installed.
     pub kubernetes: Place,
-    /// What an earlier run with `--long` has passed.
+    /// The steps that an earlier run with `--long` has passed.
     pub progress: Progress,
     /// A directory that all suites of this run share. Each suite is a process of its own.
     pub scratch: PathBuf,
@@ -50,7 +50,7 @@ impl Context {
         })
     }
 
-    /// Runs a suite with that program.
+    /// Calls `suite` with the path of the `holdfast` binary, or reports that its build failed.
     pub fn with_node(&self, suite: impl FnOnce(&Path) -> Outcome) -> Outcome {
         match self.node() {
             Ok(program) => suite(&program),

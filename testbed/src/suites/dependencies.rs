@@ -1,5 +1,5 @@
-//! What we build on: licences that allow it, one version of each crate where that is in our hands. Known advisories need the network; see
-//! CONTRIBUTING.md.
+//! Checks the licences of dependencies, and that no crate is used in several versions unless that is
+//! unavoidable. Security advisories need network access; see CONTRIBUTING.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use spdx::{Expression, LicenseReq, ParseMode};
 
 use super::{Context, Outcome};
 
-/// Whoever installs Holdfast may do with it what Apache-2.0 allows.
+/// Allowed licences. Users of Holdfast must keep all rights that Apache-2.0 grants.
 const LICENCES: &[&str] = &[
     "Apache-2.0",
     "Apache-2.0 WITH LLVM-exception",
@@ -21,7 +21,8 @@ const LICENCES: &[&str] = &[
     "Zlib",
 ];
 
-/// Earlier versions that others still want, and who. Whatever else there is twice would be built and trusted twice.
+/// Allowed older versions, as (crate, version prefix, what requires it). Any other duplicate would add build
+/// time and code to trust.
 const EARLIER: &[(&str, &str, &str)] = &[
     ("bit-vec", "0.9", "nothing that is built"),
     ("foldhash", "0.1", "prost-build"),
@@ -41,7 +42,7 @@ const EARLIER: &[(&str, &str, &str)] = &[
     ("thiserror-impl", "1.", "raft"),
 ];
 
-/// Of `cargo metadata`.
+/// The output of `cargo metadata`.
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
@@ -52,7 +53,7 @@ struct Package {
     name: String,
     version: String,
     license: Option<String>,
-    /// `None`: it is ours.
+    /// `None` for the crates of this workspace.
     source: Option<String>,
 }
 

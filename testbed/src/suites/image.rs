@@ -1,4 +1,5 @@
-//! The container image under runc, as Kubernetes would run it: a read-only root, a user who is not root, few capabilities and no way to more.
+//! Tests the container image under runc as Kubernetes would run it: read-only root, non-root user, few
+//! capabilities and no privilege escalation.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -19,13 +20,13 @@ use super::{Context, Outcome};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a node says of its fast path while the kernel looks at the program.
+/// The fast path status while the kernel is still verifying the XDP program.
 const NOT_LOADED: &str = "off: no interface has been tested yet";
 
-/// What a container has, and what its fast path says then.
+/// A container's capabilities, and the expected fast path status.
 struct Case {
     capabilities: &'static [&'static str],
-    /// One of these.
+    /// The reason in the status must start with one of these.
     fast_path: &'static [&'static str],
 }
 
@@ -88,7 +89,7 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
     expect_that(ended.success(), || format!("it ended with {ended}\n{log}"))
 }
 
-/// Configuration and data come from outside, as in a pod.
+/// Edits the runc configuration to resemble a pod, with the configuration and data mounted from the host.
 fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
     let text = fs::read(config).map_err(|source| Error::io(config, source))?;
     let mut all: Value = serde_json::from_slice(&text).map_err(Error::unmet)?;
@@ -126,7 +127,7 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
     fs::write(config, all.to_string()).map_err(|source| Error::io(config, source))
 }
 
-/// It has its interface, and BIRD finds its libraries.
+/// Checks the TUN interface and the fast path status, and that BIRD finds its libraries.
 fn judge(name: &str, case: &Case) -> Result<()> {
     let inside = |program: &[&str]| finish(Command::new("runc").args(["exec", name]).args(program));
     let until = Instant::now() + PATIENCE;

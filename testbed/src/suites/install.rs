@@ -1,4 +1,5 @@
-//! `cargo install --git`, as somebody without a checkout gives it, and the main job with the program that comes of it.
+//! Tests `cargo install --git` as a user without a checkout would run it, and runs the demo with the
+//! installed binary.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ pub fn run_all(context: &Context) -> Outcome {
         return outcome;
     }
     let installed = install(&context.workspace, &repository, &folder).and_then(|program| serve(&program));
-    // Cargo moves the program out of its folder, where other suites look for it.
+    // `cargo install` moves the binary out of the target directory, where other suites expect it.
     let restored = node_program::find_or_build(None).map_err(|error| error.to_string());
     outcome.add("cargo install --git", installed.and(restored.map(drop)));
     outcome
@@ -78,7 +79,7 @@ fn is_complete(sources: &Path, repository: &Path, node: &Path) -> Result<(), Str
     }
 }
 
-/// A repository with the sources as they are now, whether these lie in one or not.
+/// Commits the current sources to a separate Git repository. The sources need not be a Git checkout.
 fn published(sources: &Path, repository: &Path) -> Result<PathBuf, String> {
     fs::create_dir_all(repository).map_err(|error| format!("{}: {error}", repository.display()))?;
     let git = |arguments: &[&str]| {
@@ -103,8 +104,9 @@ fn published(sources: &Path, repository: &Path) -> Result<PathBuf, String> {
     Ok(repository.to_owned())
 }
 
-/// With all that is built already. Cargo takes what lies in its own folder, such as this repository's copy, for what it was the last time; so
-/// the same is built from here first, where it looks for changes.
+/// Runs `cargo install --git` with the existing target directory. Cargo assumes that sources in its cache,
+/// such as its clone of the repository, are unchanged. The package is therefore first built from `sources`,
+/// where cargo detects changes.
 fn install(sources: &Path, repository: &Path, to: &Path) -> Result<PathBuf, String> {
     let mut build = cargo();
     build

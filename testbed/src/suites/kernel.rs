@@ -1,5 +1,5 @@
-//! The fast path on the oldest kernel that it is for. The verifiers of kernels differ, and so do their helpers; so the tests that have the machine's
-//! own kernel run the program run here once more, as they are, with Debian 12's.
+//! Runs the fast path tests on the oldest supported kernel, that of Debian 12, in an emulated machine. The
+//! same tests run on the host's kernel, but BPF verifiers and helpers differ between versions.
 
 use std::error::Error;
 use std::fs;
@@ -47,7 +47,7 @@ pub fn run(context: &Context) -> Outcome {
     outcome
 }
 
-/// The object is what Debian 12's compiler makes of its source, octet for octet.
+/// Checks that Debian 12's compiler reproduces the committed BPF object byte for byte.
 fn compile_anew(folder: &Path) -> Result<(), Box<dyn Error>> {
     install_missing(COMPILER)?;
     let scratch = tempfile::tempdir()?;

@@ -1,4 +1,4 @@
-//! The chart on a real Kubernetes, if one is given.
+//! Tests the Helm chart on a real Kubernetes cluster, if one is specified.
 
 use holdfast_host::Error;
 use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
@@ -6,7 +6,7 @@ use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
 use super::{Context, Outcome};
 use crate::kubernetes;
 
-/// Of all scenarios these run in every test.
+/// The scenarios that run without `--long`.
 const SHORT: [&str; 3] = ["call", "image", "pod"];
 const SESSIONS: u32 = 200;
 

@@ -1,4 +1,4 @@
-//! The lab proves itself with xl2tpd as the LNS, so that a fault of the lab is not taken for one of Holdfast.
+//! Self-test of the lab with xl2tpd as the LNS, so that bugs in the lab are not blamed on Holdfast.
 
 use std::thread;
 use std::time::Duration;

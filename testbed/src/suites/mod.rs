@@ -1,4 +1,4 @@
-//! Everything that is tested.
+//! The list of all suites that the test command runs.
 
 pub mod bench;
 pub mod cargo;
@@ -35,7 +35,7 @@ mod outcome;
 pub use context::Context;
 pub use outcome::{Failure, Outcome};
 
-/// One kind of test.
+/// A test suite and its scheduling constraints.
 #[derive(Debug)]
 pub struct Suite {
     pub name: &'static str,
@@ -57,7 +57,7 @@ pub enum Load {
     Measures,
 }
 
-/// The suite that needs a cluster: it runs where one is given.
+/// The suite that runs only if a Kubernetes cluster is specified.
 pub const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--long`, or if `--only` names them.
 pub const ONLY_IN_LONG: [&str; 2] = [libraries::NAME, "bench"];

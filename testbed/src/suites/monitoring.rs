@@ -1,4 +1,5 @@
-//! Alerts, dashboard and the page of metrics, held against each other and against what a running node says.
+//! Checks the Prometheus alerts, the dashboard and the manual's scrape configuration, and that a running node
+//! exports the metrics that they use.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +21,7 @@ use super::{Context, Outcome};
 const SESSIONS: u32 = 20;
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What alerts and dashboard may name that a node alone does not export.
+/// Metrics that the alerts and the dashboard may use, but that a standalone node does not export.
 const OF_CLUSTERS: &[&str] = &[
     "holdfast_promotion_needed",
     "holdfast_ride_through_remaining_seconds",
@@ -30,7 +31,7 @@ const OF_CLUSTERS: &[&str] = &[
     "holdfast_failure_timeout_needed_seconds",
     "holdfast_certificate_ends_soon",
 ];
-/// And what only a node with RADIUS servers does.
+/// Metrics that only a node with RADIUS servers exports.
 const OF_RADIUS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
 
 pub fn run_all(context: &Context) -> Outcome {
@@ -59,7 +60,7 @@ pub fn run_all(context: &Context) -> Outcome {
     outcome
 }
 
-/// What the page says for Prometheus' own file.
+/// Checks the syntax of the Prometheus configuration in the manual page.
 fn manual(promtool: &Path, page: &Path) -> Result<(), String> {
     let text = fs::read_to_string(page).map_err(|error| error.to_string())?;
     let fragment = text
@@ -75,7 +76,8 @@ fn manual(promtool: &Path, page: &Path) -> Result<(), String> {
     run(&mut command).map(drop).map_err(|error| error.to_string())
 }
 
-/// A node with subscribers is ready, its metrics are well-formed, and alerts and dashboard name nothing else.
+/// Checks that a node with subscribers is ready, that its metrics are well-formed, and that the alerts and
+/// the dashboard use only existing metrics.
 fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let port = unused_port().map_err(|error| text(&error))?;
@@ -122,7 +124,7 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
     Ok(())
 }
 
-/// `promtool check metrics` knows the conventions.
+/// Checks the metrics against the Prometheus conventions with `promtool check metrics`.
 fn judge(promtool: &Path, metrics: &str) -> Result<(), String> {
     let child = Command::new(promtool)
         .args(["check", "metrics"])
@@ -158,7 +160,7 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
     }
 }
 
-/// Words that begin as the names of our figures do.
+/// Returns the words in `text` that start with `holdfast_`.
 fn names(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     words.filter(|word| word.starts_with("holdfast_"))

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a suite found.
+/// The number of passed tests of a suite, and its failures.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
     pub passed: usize,
     pub failures: Vec<Failure>,
 }
 
-/// A test that failed, with all that helps to see why.
+/// A failed test and its diagnostic output.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Failure {
     pub name: String,
@@ -24,13 +24,13 @@ impl Outcome {
         outcome
     }
 
-    /// Adds what another part of the suite found.
+    /// Adds the results of another part of the suite.
     pub fn merge(&mut self, other: Outcome) {
         self.passed += other.passed;
         self.failures.extend(other.failures);
     }
 
-    /// Counts one more test.
+    /// Records the result of one test.
     pub fn add(&mut self, name: &str, result: Result<(), String>) {
         match result {
             Ok(()) => self.passed += 1,

@@ -1,4 +1,4 @@
-//! Runs laboratory tests side by side, as many as the machine carries.
+//! Runs lab tests in parallel, with a limit on the number of guests.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use holdfast_lab::image::Image;
 
 use super::Outcome;
 
-/// Guests at once on two cores; more cores carry one more.
+/// Maximum number of concurrent guests on two cores. A larger host runs one more.
 const GUESTS_AT_ONCE: usize = 3;
 
 /// A test of the lab.
@@ -49,7 +49,7 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> Outcome {
     side_by_side(&largest_first, room, run).into_iter().collect()
 }
 
-/// Works through the items in their order, on so many threads. The results are in no particular order.
+/// Applies `work` to the items in order, on `threads` threads. The results are unordered.
 pub fn side_by_side<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let taken = AtomicUsize::new(0);
     let next = || items.get(taken.fetch_add(1, Ordering::Relaxed));
@@ -79,7 +79,7 @@ fn run_one(image: &Image, test: &LabTest) -> std::result::Result<(), String> {
     result
 }
 
-/// A counting lock.
+/// A counting semaphore.
 struct Slots {
     free: Mutex<usize>,
     freed: Condvar,

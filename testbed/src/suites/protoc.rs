@@ -1,7 +1,7 @@
-//! The workspace builds on a machine without protoc.
+//! Checks that the workspace builds without protoc.
 //!
-//! Where protoc is not installed, the build of this very program is the proof. Elsewhere the crates with generated code
-//! are built once more, in a folder of their own, with protoc out of reach.
+//! If protoc is not installed, the testbed's own build proves this. Otherwise the crates with generated code
+//! are rebuilt in a separate target directory, with protoc removed from the path.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! What the crates may not contain: the invariants of ARCHITECTURE.md that a scan of the sources can check.
+//! Scans the sources for violations of the rules in ARCHITECTURE.md, such as I/O in pure crates or misplaced
+//! `unsafe`.
 //!
-//! The scan sees the code as the compiler does, without comments and literals, and leaves out tests: those may use a
-//! clock or a file to do their work.
+//! The scan ignores comments and literals. It also ignores tests, which may use clocks and files.
 
 use std::fs;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Context, Outcome, code_map, log_targets, module_cycles, overloaded_fields};
 
-/// Names that stand for a socket, a clock, a task, entropy or the world outside.
+/// Identifiers that indicate sockets, clocks, tasks, entropy or other I/O.
 const IMPURE: &[&str] = &[
     "UdpSocket",
     "TcpStream",
@@ -38,7 +38,7 @@ const IMPURE: &[&str] = &[
     "println",
     "eprintln",
 ];
-/// The same for files, which the cluster's log alone may use.
+/// Identifiers that indicate file access, which only the cluster's Raft log may use.
 const FILES: &[&str] = &["File", "OpenOptions", "std::fs", "std::env"];
 
 /// The directories that must be pure, each with the files and directories in it that may do I/O.
@@ -56,7 +56,7 @@ const PURE: &[(&str, &[&str])] = &[
     ("node/src/import", &[]),
 ];
 
-/// Where `unsafe` may stand.
+/// Directories that may contain `unsafe`.
 const UNSAFE_ALLOWED: &[&str] = &["node/datapath/src/io"];
 const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
 
@@ -117,7 +117,7 @@ fn unsafe_code(workspace: &Path) -> Vec<String> {
         .collect()
 }
 
-/// All Rust sources under a folder, in order.
+/// Returns all Rust source files under a directory, sorted.
 pub fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let Ok(entries) = fs::read_dir(folder) else {
@@ -160,7 +160,7 @@ pub fn is_tests(path: &Path) -> bool {
     parts.any(|part| part == "tests" || part.ends_with("tests.rs"))
 }
 
-/// The lines before the module of tests, which stands last in a file.
+/// Returns the code before the test module, which comes last in a file.
 pub fn without_tests(code: &str) -> String {
     let lines: Vec<_> = code.lines().collect();
     let tests = lines.windows(2).position(|pair| {

@@ -1,5 +1,5 @@
-//! The tests of all crates. Cargo builds them, and they run here in two lanes: tests that use real time mostly wait, and
-//! the others compute in the time that is left.
+//! Builds and runs the unit and integration tests of all crates. Two queues run in parallel: tests that use
+//! real time and mostly wait, and CPU-bound tests at a lower priority.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -46,13 +46,13 @@ pub fn run(context: &Context) -> Outcome {
     test_run(context).outcome()
 }
 
-/// The build of this program has compiled all crates of others that the tests need, with the features that they need:
-/// a feature that only a test wants has cargo compile every crate above it once more, ours included.
+/// Checks that building the tests compiled no third-party crate. The testbed's own build must already include
+/// those crates with the same features, because a test-only feature makes cargo rebuild all dependent crates.
 fn built_once(transcript: &str) -> Result<(), String> {
     let again: Vec<_> = transcript
         .lines()
         .filter_map(|line| line.trim_start().strip_prefix("Compiling "))
-        .filter(|compiled| !compiled.ends_with(')')) // our own crates are named with their folder
+        .filter(|compiled| !compiled.ends_with(')')) // workspace crates are followed by their path in parentheses
         .collect();
     if again.is_empty() {
         return Ok(());
@@ -63,13 +63,13 @@ fn built_once(transcript: &str) -> Result<(), String> {
     ))
 }
 
-/// What `cargo test` did.
+/// The combined results of test binaries.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TestRun {
     pub success: bool,
     pub passed: usize,
-    /// By the test's path: `ok`, `FAILED` or `ignored`. Tests of the same path in two crates share an entry, the worse
-    /// verdict wins.
+    /// Result by test path: `ok`, `FAILED` or `ignored`. Tests with the same path in two crates share an
+    /// entry, and a failure takes precedence.
     pub verdicts: BTreeMap<String, String>,
     pub transcript: String,
 }
@@ -118,11 +118,11 @@ fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
     (run, messages.lines().filter_map(program_of).collect())
 }
 
-/// A program of tests.
+/// A test binary.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Program {
     pub file: PathBuf,
-    /// Of its crate: where cargo would run it.
+    /// The crate's directory, in which cargo would run the binary.
     pub folder: PathBuf,
     /// Whether it has the unit tests of the crate's library.
     pub is_library: bool,
@@ -161,7 +161,7 @@ impl Program {
     }
 }
 
-/// Reads what cargo says of a file that it has built; `None` if that holds no tests.
+/// Parses a JSON message from cargo. Returns `None` unless it describes a test binary.
 fn program_of(message: &str) -> Option<Program> {
     let message: Value = serde_json::from_str(message).ok()?;
     let holds_tests = message["profile"]["test"].as_bool()?;
@@ -189,7 +189,7 @@ impl TestRun {
         if names.is_empty() {
             names.push("cargo test".to_owned());
         }
-        // One entry a failed test, the whole transcript once.
+        // Report each failed test, but attach the transcript only to the first.
         let outputs = iter::once(self.transcript.as_str()).chain(iter::repeat("see above"));
         let failures = names.into_iter().zip(outputs).map(|(name, output)| Failure {
             name,
@@ -199,7 +199,7 @@ impl TestRun {
         outcome
     }
 
-    /// Adds what one more program, or all tests in the docs, said.
+    /// Adds the results from the output of a test binary or of the doctests.
     pub fn take(&mut self, (success, transcript): (bool, String)) {
         self.success &= success;
         for (name, verdict) in transcript.lines().filter_map(verdict_of) {

@@ -1,4 +1,4 @@
-//! `holdfast-testbed test`: installs what is needed, runs the suites, reports.
+//! The `test` command: installs missing packages, runs the suites and prints a summary.
 
 mod progress;
 mod report;
@@ -19,7 +19,7 @@ use crate::suites::{self, Context, KUBERNETES, Suite};
 
 pub use progress::Progress;
 
-/// Programs that the suites call and the packages that bring them.
+/// Programs that the suites run, each with its Debian package.
 const NEEDED: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("cc", "gcc"),
@@ -33,7 +33,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("chromedriver", "chromium-driver"),
 ];
 
-/// Suites that wait and run side by side. More of them disturb each other's timers on two cores.
+/// Default number of concurrent suites that mostly wait. On two cores, more would disturb each other's
+/// timers.
 const JOBS: usize = 2;
 
 #[derive(Debug, clap::Args)]
@@ -70,7 +71,7 @@ pub struct Arguments {
     progress: Option<PathBuf>,
 }
 
-/// Runs what was asked for; the exit code is 1 if any test failed.
+/// Runs the selected suites. The exit code is 1 if any test failed.
 pub fn run(arguments: &Arguments) -> ExitCode {
     if let Some(node) = &arguments.in_emulated_machine {
         suites::nics::in_emulated_machine(node);
@@ -122,7 +123,7 @@ fn prepare() -> Result<()> {
 fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
     let (start, scratch) = (Instant::now(), cleanup::temporary_folder("holdfast-test-")?);
     let context = arguments.context(scratch.path(), arguments.progress()?);
-    // Later, another suite may hold cargo's lock for minutes.
+    // Build the daemon first, because a suite may later hold cargo's lock for minutes.
     context.node()?;
     let suites: Vec<_> = suites::ALL
         .iter()
@@ -161,7 +162,8 @@ impl Arguments {
         }
     }
 
-    /// A suite that ran with a filter has not passed as a whole, so such a run has no progress.
+    /// Returns the stored progress for `--long`. A filtered run stores none, because it does not run whole
+    /// suites.
     fn progress(&self) -> std::io::Result<Progress> {
         if !self.long || !self.filter.is_empty() {
             return Ok(Progress::default());

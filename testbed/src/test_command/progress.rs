@@ -11,12 +11,12 @@ use crate::suites::Outcome;
 /// The steps that have passed. Each is a file with the number of its tests.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
-    /// `None` if nothing is remembered.
+    /// `None` if progress is not stored.
     pub directory: Option<PathBuf>,
 }
 
 impl Progress {
-    /// The progress for the sources as they are now. Any other is deleted.
+    /// Opens the progress for the current sources, and deletes the progress for any other version.
     pub fn of_sources() -> io::Result<Self> {
         let mut hash = Md5::new();
         hash_tree(workspace(), &mut hash)?;

@@ -1,4 +1,4 @@
-//! What the test command prints about its suites.
+//! Formats the suites' results and the summary of the test command.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::suites::Outcome;
 
-/// Of each end of a failure's output, in the summary.
+/// Number of lines from the start and from the end of a failure's output that the summary shows.
 const EXCERPT_LINES: usize = 10;
 
-/// A suite that has ended.
+/// Result and resource use of a finished suite.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Finished {
     pub name: String,
     pub outcome: Outcome,
     pub elapsed: Duration,
-    /// Of the suite's process and of the children that were waited for.
+    /// CPU time of the suite's process and its reaped children.
     pub cpu: Duration,
 }
 
@@ -74,7 +74,7 @@ pub fn summarize(results: &[Finished], elapsed: Duration) -> ExitCode {
     }
 }
 
-/// Beginning and end of what a failure has said, for those who see the end of a long log alone.
+/// Returns the first and last lines of a failure's output, for readers who see only the end of a long log.
 fn excerpt(output: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = output.trim().lines().collect();
     if lines.len() > 2 * EXCERPT_LINES + 1 {

@@ -1,16 +1,16 @@
-//! Decides which suite starts next. Pure.
+//! Decides which suite starts next, without I/O.
 //!
-//! Suites that compute run one at a time, because each of them can use all cores, and because cargo locks its target directory. They get the
-//! CPU time that the suites that wait leave unused.
+//! CPU-bound suites run one at a time, because each can use all cores and because cargo locks its target
+//! directory. They get the CPU time that the waiting suites leave unused.
 
 use crate::suites::{Load, Suite};
 
-/// See the module.
+/// The queued and the running suites.
 #[derive(Debug)]
 pub struct Schedule {
     queued: Vec<&'static Suite>,
     running: Vec<&'static Suite>,
-    /// How many suites that wait may run at once. With 1, no two suites of any kind do.
+    /// Maximum number of concurrent waiting suites. With 1, all suites run serially.
     jobs: usize,
 }
 
@@ -23,7 +23,7 @@ impl Schedule {
         }
     }
 
-    /// A suite that may start now, and that counts as running from now on.
+    /// Returns a suite that may start now, and marks it as running.
     pub fn start_next(&mut self) -> Option<&'static Suite> {
         let next = self.queued.iter().position(|suite| self.may_start(suite))?;
         let suite = self.queued.remove(next);

@@ -16,7 +16,7 @@ use super::schedule::Schedule;
 use crate::suites::cargo::transcribe;
 use crate::suites::{Context, Load, Outcome, Suite};
 
-/// Each suite has its own, shorter limits.
+/// A last resort: each suite has its own, shorter timeouts.
 const LIMIT: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs the suites. With more than one job, a suite's output is printed when the suite ends.
@@ -40,7 +40,7 @@ pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> V
     results
 }
 
-/// The work of a suite's process.
+/// Runs a suite in the worker process, and writes its result file.
 pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
     let start = Instant::now();
     let outcome = context.progress.step(suite.name, || (suite.run)(context));
@@ -60,7 +60,7 @@ pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
     }
 }
 
-/// Returns the output that was held back, and the result.
+/// Runs a suite in a child process. Returns its captured output and its result.
 fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Finished) {
     let niceness = if is_shared && suite.load == Load::Computes {
         "19"

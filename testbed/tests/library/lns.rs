@@ -1,5 +1,5 @@
-//! A server made of `protocol::Connection` and `ppp::Link`, with a table that accepts everything at once and outlives
-//! the process in memory. No admission, no accounting, one pool.
+//! A test LNS built from `protocol::Connection` and `ppp::Link`. Its in-memory table accepts every change at
+//! once and survives simulated kills. It has one pool, and no admission control or accounting.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ use holdfast_protocol::message::{Cdn, Message};
 use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, Snapshot, TunnelId};
 
 const LOCAL: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
-/// A server that has just started leaves unfinished PPP alone for so long.
+/// Delay after a restart before unfinished PPP negotiations start again.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A datagram to a LAC.
@@ -36,13 +36,13 @@ struct Session {
     address: Ipv4Addr,
     /// None between ICRP and ICCN.
     link: Option<Link>,
-    /// What the table holds of an open link.
+    /// The stored state of the link, while it is open.
     row: Option<Box<OpenLink>>,
     numbered: bool,
     ns: u16,
 }
 
-/// What the table holds of a tunnel: enough to be born again.
+/// The stored state from which a tunnel is restored.
 struct Row {
     lac: u16,
     snapshot: Snapshot,
@@ -52,7 +52,7 @@ struct Row {
 pub struct Lns {
     tunnels: BTreeMap<TunnelId, Tunnel>,
     rows: Vec<(TunnelId, Row)>,
-    /// Which tunnel an SCCRQ has made: repeats go to it.
+    /// The tunnel that each SCCRQ created, so that retransmissions reach it.
     requests: HashMap<(u16, TunnelId), TunnelId>,
     settings: Settings,
     config: Arc<LinkConfig>,
@@ -94,7 +94,7 @@ impl Lns {
         self.settings.secret = secret.map(Secret::new);
     }
 
-    /// Sessions that the server knows.
+    /// Returns the number of sessions.
     pub fn sessions(&self) -> usize {
         self.tunnels.values().map(|tunnel| tunnel.sessions.len()).sum()
     }
@@ -103,7 +103,7 @@ impl Lns {
         std::mem::take(&mut self.replies)
     }
 
-    /// The process dies; what the table holds stays.
+    /// Simulates a kill. The table survives.
     pub fn kill(&mut self) {
         self.dead = true;
         self.replies.clear();
@@ -120,7 +120,7 @@ impl Lns {
         }
     }
 
-    /// The process starts again from the table.
+    /// Restores all tunnels and sessions from the table.
     pub fn start(&mut self, now: Duration) {
         self.dead = false;
         self.restart_ppp_at = Some(now + PAUSE);
@@ -146,7 +146,7 @@ impl Lns {
         }
     }
 
-    /// The process dies, and its table with it.
+    /// Simulates a crash that also loses the table.
     pub fn forget(&mut self) {
         self.tunnels.clear();
         self.requests.clear();
@@ -213,7 +213,7 @@ impl Lns {
         }
     }
 
-    /// The tunnel of an SCCRQ, new or known.
+    /// Creates a tunnel for a new SCCRQ. For a retransmitted SCCRQ, returns the existing tunnel.
     fn admit(&mut self, now: Duration, lac: u16, body: &[u8]) -> Option<TunnelId> {
         let context = Context {
             secret: self.settings.secret.as_ref(),
@@ -253,7 +253,7 @@ impl Lns {
         None
     }
 
-    /// Acts on events, lets the table accept everything, sends what may leave.
+    /// Handles the tunnel's events, commits all progress, and sends the released datagrams.
     fn settle(&mut self, now: Duration, id: TunnelId) {
         while let Some(event) = self
             .tunnels
@@ -347,7 +347,7 @@ impl Lns {
         self.settle(now, id);
     }
 
-    /// Does what a link asks for until it asks for nothing.
+    /// Handles all pending outputs of a PPP link.
     fn drive_link(&mut self, now: Duration, id: TunnelId, local: SessionId) {
         loop {
             let Some(tunnel) = self.tunnels.get_mut(&id) else {
@@ -420,7 +420,7 @@ impl Lns {
     }
 }
 
-/// An Echo-Request turned round: of the checksums only ICMP's own changes.
+/// Builds the reply to an ICMP Echo Request. Only the ICMP checksum changes.
 fn answer_ping(packet: &[u8]) -> Vec<u8> {
     let mut answer = packet.to_vec();
     answer[12..16].copy_from_slice(&packet[16..20]);

@@ -1,5 +1,5 @@
-//! The simulator against the crates `protocol` and `ppp`, in virtual time: two implementations written apart must
-//! understand each other, over a good network and a bad one, and across the death of the server's process.
+//! Tests the load generator against the crates `protocol` and `ppp` in virtual time. The two independent
+//! implementations must interoperate on a clean network, on an impaired one, and across server restarts.
 
 mod lns;
 mod world;
@@ -102,8 +102,9 @@ fn a_bad_network_costs_time_and_no_sessions() {
             "seed {seed}: {report:?}"
         );
         assert_eq!(report.sessions_lost, 0, "seed {seed}: {report:?}");
-        // A client's first request, answered by a Nak and delivered again after IPCP has opened, starts IPCP anew
-        // (RFC 1661 §4.1, RCR- in Opened). It takes a repeat and a delay at once.
+        // If a client's first request, which got a Nak, is delivered again after IPCP has opened, IPCP
+        // renegotiates (RFC 1661 §4.1, RCR- in Opened). This is rare, because the packet must be both
+        // duplicated and delayed.
         assert!(report.sessions_renegotiated <= 5, "seed {seed}: {report:?}");
         assert_eq!(
             (report.control_channels_stuck, report.addresses_duplicated),

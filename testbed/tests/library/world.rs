@@ -1,4 +1,5 @@
-//! A fleet, a server of the library's parts and the network between them, on virtual time.
+//! Test fixture that connects the load generator and the test LNS through a simulated network, in virtual
+//! time.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use holdfast_lab::load_generator::{Checked, Event, Fleet, Link, Plan, Report, Tr
 use crate::lns::{Lns, Reply};
 
 const STEP: Duration = Duration::from_millis(5);
-/// Between being sent and arriving.
+/// One-way delay of a datagram.
 const LATENCY: Duration = Duration::from_millis(1);
 
 pub struct World {
@@ -68,7 +69,7 @@ impl World {
         }
     }
 
-    /// Carries what both sides have to send once; whether there was anything.
+    /// Delivers the pending datagrams of both sides once. Returns whether there were any.
     fn exchange(&mut self) -> bool {
         let mut busy = false;
         let mut arrived = Vec::new();

@@ -1,4 +1,5 @@
-//! What the LNS decides about calls: limits, ids, unfinished calls (S-72, S-77, S-82 to S-84, S-127).
+//! Tests call handling in the LNS: limits, session IDs and unfinished calls (S-72, S-77, S-82 to S-84,
+//! S-127).
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -28,7 +29,7 @@ fn icrq(id: u16) -> Message {
     })
 }
 
-/// What the LAC was told when its call was refused or cleared: result and error.
+/// Returns the result and error codes of the CDN that ended the LAC's call.
 pub fn told(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
     match &world.lacs[lac].line.calls[&session(id)].end {
         Some(CallEnd::Peer(Some(cdn))) => {
@@ -199,7 +200,8 @@ fn a_sequenced_session_reserves_numbers_at_its_iccn_and_once_for_each_time_it_is
         row.sequence_reserved
     };
     assert_eq!(reserved(&world), 4096, "a block with the ICCN");
-    // A successor starts behind the block and asks for one of its own, with both packet threads at once.
+    // The new process starts after the reserved block, and both packet threads request the next block at
+    // once.
     world.restart(InFlight::Lost);
     let (tunnel, id) = *world.sessions().first().expect("restored from its row");
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));

@@ -1,4 +1,5 @@
-//! The end of a tunnel: tombstones, dead peers, tunnels that are abandoned (S-27, S-40).
+//! Tests tunnel teardown: closed tunnels that stay in the table (tombstones), dead peers and abandoned
+//! tunnels (S-27, S-40).
 
 use std::time::Duration;
 
@@ -22,14 +23,14 @@ const DEAF: Impairment = Impairment {
 fn s_27_a_tombstone_acknowledges_for_31_seconds_also_after_a_restart() {
     let mut world = online();
     let tunnel = world.tunnel();
-    // The LAC hears nothing, so it repeats its StopCCN.
+    // The acknowledgement is lost, so the LAC retransmits its StopCCN.
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
     world.run_for(Duration::from_millis(6));
     world.impairment = DEAF;
     world.run_for(seconds(1));
     assert_eq!(world.state(tunnel), TunnelState::Closed);
     assert_eq!(world.table().session_count(), 0);
-    // Nor does it hear what is repeated after the restart.
+    // Anything that the LNS sends during the restart is lost too.
     world.restart(InFlight::Lost);
     world.impairment = Impairment::default();
     let said = world.control_said();
@@ -51,7 +52,7 @@ fn a_tombstone_asked_for_too_early_is_asked_for_again() {
     let tunnel = world.tunnel();
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
     world.run_for(seconds(2));
-    // Table time stands still, as with a leader that stalls.
+    // Stop the table's clock, as a stalled leader would.
     world.stop_table_time();
     world.run_for(seconds(60));
     assert!(world.table().tunnel(tunnel).is_some());

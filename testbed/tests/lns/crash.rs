@@ -1,4 +1,5 @@
-//! The LNS dies after any of its inputs, in any way: the dial-in completes, and what is open stays open untouched.
+//! Crashes the LNS after each of its inputs. Call setup must still complete, and open sessions must stay open
+//! without renegotiation.
 
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ fn after_a_large_takeover_a_subscriber_is_served_before_the_turn_of_its_tunnel()
         let session = world.lacs[lac].line.calls.keys().next().expect("a call").get();
         world.at_client(lac, session, |client, now| client.hang_up(now));
     }
-    // Before a CPE repeats its Terminate-Request.
+    // Shorter than the CPE's retransmission interval for its Terminate-Request.
     world.run_for(Duration::from_millis(900));
     let rows = world.table().tunnels().flat_map(|(_, tunnel)| tunnel.sessions());
     assert_eq!(rows.filter(|(_, row)| row.is_open()).count(), 2_360);
@@ -79,7 +80,8 @@ fn a_crash_after_any_input_loses_no_session() {
     }
 }
 
-/// Whatever the moment, the subscriber comes online once and stays so, and the LNS's rows say so.
+/// Checks that, despite the crash, the subscriber comes online exactly once and stays online, and that its
+/// row is open.
 fn survives(crash: Crash) {
     let mut world = dial_in(Some(crash));
     let (asked, up_at) = (world.lacs[0].first().client.lcp_requests, world.now);
@@ -133,7 +135,8 @@ fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
     }
 }
 
-/// Once the table has the end, the session ends for that reason, whoever owns it then: somebody may have been told that it is done.
+/// Once a disconnect is committed, any owner must end the session with that cause, because the disconnect may
+/// already have been reported as done.
 #[test]
 fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
     let (mut ended, mut undecided) = (0, 0);
@@ -157,7 +160,7 @@ fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
     assert!(ended > undecided && undecided > 0, "{ended} and {undecided}");
 }
 
-/// Whether the table ever had the end.
+/// Closes the session, crashes, and checks the outcome. Returns whether the disconnect was committed.
 fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
     let (tunnel, session) = *world.sessions().first().expect("a session");
     world.crash = Some(crash);
@@ -204,7 +207,7 @@ fn a_crash_after_any_input_of_a_tunnels_end_leaves_nothing_behind() {
     }
 }
 
-/// Crash upon crash, over a rough network, while a hundred subscribers dial in.
+/// Crashes repeatedly on a lossy network while 100 subscribers dial in.
 #[test]
 fn a_server_that_keeps_crashing_loses_no_session_that_is_up() {
     for seed in 1..=10 {

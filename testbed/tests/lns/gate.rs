@@ -1,5 +1,5 @@
-//! With the verdicts withheld nothing leaves that acknowledges or advances; `world::invariants` looks at each datagram and frame,
-//! here it is said that the peers indeed wait.
+//! Tests that the LNS holds its replies until the session table has accepted the change. `world::invariants`
+//! checks each datagram and frame; these tests delay commits and check that the peers have to wait.
 
 use std::time::Duration;
 
@@ -37,14 +37,15 @@ fn a_dial_in_stops_at_each_verdict_and_goes_on_with_it() {
             control,
             "control messages left without a verdict"
         );
-        // Resubmissions wait as well; a whole round of them is judged. Without any, PPP waits for its own timers.
+        // Release all held proposals, including resubmissions. If there are none, PPP is waiting for its own
+        // timers.
         world.release(held);
         verdicts += usize::from(held > 0);
         rounds += 1;
         assert!(rounds < 40);
     }
     assert_eq!(world.rebirths(), 0);
-    // SCCRP, SCCCN with the ICRQ behind it, ICCN, open.
+    // One commit each for the SCCRP, the SCCCN with the following ICRQ, the ICCN, and the open link.
     assert!(verdicts >= 4, "{verdicts}");
     assert_eq!(world.lacs[0].first().client.ups, 1);
 }
@@ -122,7 +123,7 @@ fn a_vanished_proposal_is_sent_again_after_100_ms_and_counts_once() {
 fn a_refused_change_leads_to_a_rebirth_and_the_tunnel_goes_on() {
     let mut world = online();
     let tunnel = world.tunnel();
-    // Somebody else has taken the tunnel over: the next change is refused.
+    // Another actor has reclaimed the tunnel, so the table rejects the next change.
     world.usurp(tunnel);
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(seconds(2));

@@ -1,4 +1,5 @@
-//! What a tunnel does while its group is about to go to another owner: calls wait, what is under way is known.
+//! Tests a tunnel whose group is about to be handed over: new calls are held, and negotiations in progress
+//! are tracked.
 
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ fn ppp_is_under_way_from_the_answer_of_its_call_until_it_is_open() {
     world.at_lac(0, |lac, now| lac.place_call(now, 1));
     world.run_until(seconds(1), |world| is_answered(world, 1));
     assert!(under_way(&world));
-    // Holding calls back now does not touch it.
+    // Holding new calls does not affect a call that is already answered.
     hold(&mut world, true);
     world.run_until(seconds(10), |world| world.authentications == 1);
     world.run_for(MOMENT);

@@ -1,7 +1,8 @@
-//! Ten thousand sessions over a hundred tunnels, through a network that loses 5 %, doubles 2 % and reorders, both ways.
+//! Tests 10,000 sessions on 100 tunnels over a network with 5 % loss, 2 % duplication and reordering in both
+//! directions.
 //!
-//! With the retransmissions of RFC 2661 §5.8 (a message is given up after 31 s, six tries) and of PPP (ten tries) nearly all succeed.
-//! What fails must have failed by exhausted retransmissions alone.
+//! Nearly all succeed thanks to the retransmissions of RFC 2661 §5.8 (six tries in 31 s) and of PPP (ten
+//! tries). The only allowed cause of failure is exhausted retransmissions.
 
 use holdfast_lab::caller::{Call, ScriptedLac};
 use holdfast_protocol::CloseReason;
@@ -26,7 +27,7 @@ fn all_calls(world: &World) -> impl Iterator<Item = (usize, &Call)> {
     world.lacs.iter().enumerate().flat_map(of_lac)
 }
 
-/// A tunnel whose control channel gave up on either side, or that did not come up within its ten seconds.
+/// Returns whether the tunnel's control channel timed out on either side, or its setup exceeded ten seconds.
 fn exhausted(world: &World, lac: usize) -> bool {
     let by_us = |reason: &CloseReason| matches!(reason, CloseReason::NoAnswer | CloseReason::Local(_));
     world.lacs[lac].closed.as_ref().is_some_and(|reason| {
@@ -79,7 +80,7 @@ fn ten_thousand_sessions(seed: u64) {
     assert!(world.tunnels().is_empty() && world.sessions().is_empty());
 }
 
-/// Half of the subscribers hang up; the lines of the others are cut at the LAC.
+/// Ends all calls: half by the subscriber's Terminate-Request, and half by a CDN from the LAC.
 fn hang_up_all(world: &mut World) {
     for lac in 0..usize::from(TUNNELS) {
         let sessions: Vec<_> = world.lacs[lac].line.calls.keys().copied().collect();

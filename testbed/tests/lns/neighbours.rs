@@ -1,5 +1,4 @@
-//! One subscriber never disturbs another: whatever a RADIUS server answers for some, and whatever they do, the others on the tunnel are
-//! as if they were alone on it.
+//! Tests that bad RADIUS records and misbehaving subscribers do not affect the other subscribers of a tunnel.
 
 use std::time::Duration;
 
@@ -17,10 +16,11 @@ use crate::world::{CARELESS_FROM, World};
 const GOOD: u16 = 12;
 const STEP: Duration = Duration::from_millis(150);
 
-/// What a subscriber has seen of the LNS: LCP Configure-Requests, and how often the link came up and went down.
+/// A subscriber's counts of received LCP Configure-Requests, link ups and link downs.
 type Seen = (u32, u32, u32);
 
-/// Good subscribers dial one after the other; meanwhile, perhaps, others do whose records are careless.
+/// Dials the good subscribers one after another. If `is_careless`, subscribers with bad RADIUS records dial
+/// in between.
 fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
     let mut world = World::new(seed);
     let mut whims = Entropy::new(seed);
@@ -44,7 +44,7 @@ fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
     (seen.collect(), world)
 }
 
-/// One more with a careless record dials, and one of those that are there does what it likes.
+/// Dials one more subscriber with a bad record, and has one such subscriber perform a random action.
 fn disturb(world: &mut World, call: u16, whims: &mut Entropy) {
     world.at_lac(0, |lac, now| lac.place_call(now, call));
     let of_them = u64::from(call - CARELESS_FROM) + 1;
@@ -83,7 +83,7 @@ fn whatever_some_are_given_and_do_the_others_negotiate_as_often_as_without_them(
     assert!(refused > 100, "the table had to refuse {refused} times");
 }
 
-/// The number of a subscriber of the LAC 0x1001, which is his name too.
+/// Returns the number of a subscriber of LAC 0x1001, which is also its user name.
 const fn user(call: u16) -> u32 {
     0x1001 << 8 | call as u32
 }
@@ -91,7 +91,7 @@ const fn user(call: u16) -> u32 {
 /// The address of the first subscriber.
 const FIRST: [u8; 4] = [10, 16, 1, 1];
 
-/// The first subscriber hangs up, and the second one, who dials at once, has his address on record. What the world looks like then.
+/// Hangs up the first subscriber, and then dials a second one whose `record` assigns the same address.
 fn successor(record: fn(&mut Grant)) -> World {
     let mut world = online();
     assert_eq!(world.lacs[0].first().client.address().octets(), FIRST);
@@ -157,7 +157,7 @@ fn a_link_prefix_out_of_the_delegated_one_is_no_conflict() {
     assert!(world.refused.is_empty(), "{:?}", world.refused);
 }
 
-/// Each time costs the table two changes and the RADIUS server a question.
+/// Each renegotiation costs two table changes and one Access-Request.
 #[test]
 fn who_negotiates_anew_without_end_is_slowed_down_by_himself() {
     let mut world = online();

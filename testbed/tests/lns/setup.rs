@@ -1,4 +1,4 @@
-//! Tunnels being set up: repeated SCCRQs, restarted LACs, LACs that change their mind (S-10 to S-13, S-26).
+//! Tests tunnel setup: retransmitted SCCRQs, restarted LACs and aborted setups (S-10 to S-13, S-26).
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ fn s_10_an_sccrq_that_waits_for_the_table_and_is_repeated_makes_one_tunnel() {
 fn s_10_an_sccrq_repeated_because_the_sccrp_was_lost_makes_one_tunnel() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
-    // The SCCRQ is on its way; nothing that leaves from now on arrives.
+    // The SCCRQ is already in flight. All later datagrams are lost.
     world.impairment = DEAF;
     world.run_for(Duration::from_millis(2500));
     assert_eq!(world.table().tunnel_count(), 1);
@@ -74,7 +74,8 @@ fn s_11_a_restarted_lac_whose_new_tunnel_comes_up_while_the_lns_restarts() {
     restarted_lac(true);
 }
 
-/// The LAC comes back under the same key. If `crash`, the LNS restarts when the new tunnel is up in the table.
+/// Restarts the LAC with the same address, port and tunnel ID. If `crash`, the LNS restarts once the new
+/// tunnel is established in the table.
 fn restarted_lac(crash: bool) {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
@@ -98,7 +99,7 @@ fn restarted_lac(crash: bool) {
     }
     let before = world.said.len();
     world.run_for(seconds(20));
-    // What is addressed to the LAC's id carries the new tunnel's numbers: the LAC was never confused.
+    // The LAC is still connected, so all messages to its tunnel ID had the new tunnel's sequence numbers.
     assert!(world.lacs[0].closed.is_none());
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));

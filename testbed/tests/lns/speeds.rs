@@ -53,7 +53,7 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
     world.way = Way::Held;
     world.add_lac(0x1001, 1);
     let mut speed = 1_000_000;
-    // One update before each verdict, so that one is behind every change of the login.
+    // Send one update before each commit, so that an update follows every change of the login.
     while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
         world.run_for(Duration::from_millis(20));
         world.at_lac(0, |lac, _| {

@@ -1,4 +1,4 @@
-//! Runs that check the bills, and what is left after the last session.
+//! Tests that the simulation detects planted billing bugs, and state left over after the last session.
 
 use holdfast_testbed::sim::{Bug, Failure, Setup, run};
 

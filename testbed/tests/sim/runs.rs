@@ -1,4 +1,4 @@
-//! The simulation repeats itself, finds nothing where nothing is wrong, and finds what is planted.
+//! Tests that the simulation is deterministic, passes on correct code, and detects each planted bug.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use holdfast::metrics::Counter;
 use holdfast_testbed::sim::*;
 
-/// Virtual minutes with faults; enough for every planted mistake to matter within its number of seeds.
+/// Virtual minutes with faults. Enough for each planted bug to show within its number of seeds.
 const MINUTES: u64 = 3;
 
 fn run_seed(seed: u64, bug: Option<Bug>) -> Run {
     run(&Setup::of_seed(seed, None, MINUTES, bug))
 }
 
-/// The invariant that finds a planted mistake within so many seeds.
+/// Returns the invariant that detects a planted bug within `seeds` seeds.
 fn found_by(bug: Bug, seeds: u64) -> &'static str {
     let failure = (1..=seeds).find_map(|seed| run_seed(seed, Some(bug)).failure);
     match failure {
@@ -55,7 +55,8 @@ fn nothing_is_found_in_what_is_right() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
-/// A node that was cut off was vouched for again before its sessions' actors were told that their group had gone.
+/// Regression seeds: an isolated node got a new lease before its session actors were notified that their
+/// group had moved.
 #[test]
 fn what_was_found_once_is_not_found_again() {
     for seed in [25_132, 41_422] {
@@ -67,7 +68,7 @@ fn what_was_found_once_is_not_found_again() {
     }
 }
 
-/// It had begun while a router was down, and was the first to have its routes back.
+/// Regression seeds: the node started while a router was down, and was the first to get its routes back.
 #[test]
 fn who_begins_without_a_way_is_not_given_everything() {
     for seed in [16, 44] {
@@ -76,14 +77,14 @@ fn who_begins_without_a_way_is_not_given_everything() {
     }
 }
 
-/// It had begun while it had no way to the core, and is counted on as soon as it has one.
+/// Regression seed: a node that started without a core route may get groups as soon as it has one.
 #[test]
 fn who_has_never_known_a_core_does_not_miss_it() {
     let run = run_seed(446_352_972_896, None);
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
-/// Each of three echoes in a row met a fault of its own.
+/// Regression seed: three consecutive LCP echoes were each lost to a different fault.
 #[test]
 fn a_line_that_its_far_end_gives_up_is_dialled_anew() {
     let run = run_seed(420_038_323_557, None);
@@ -110,8 +111,8 @@ fn a_snapshot_gives_the_tunnels_of_a_running_owner_a_new_life() {
     assert!(fixed.is_none(), "seed {seed}: {fixed:?}");
 }
 
-/// Three nodes have this sickness and no other fault, for a time that ends with the test. A new LAC dials meanwhile. No session may be lost.
-/// Returns the world, and whether all calls of the new LAC are up.
+/// Runs three nodes with only this fault, until just before it ends. A new LAC dials meanwhile, and no
+/// session may be lost. Returns the world, and whether all of the new LAC's calls came up.
 fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
     let mut calm = Setup::of_seed(1, Some(3), 0, None);
     calm.reclaims = true;
@@ -197,8 +198,8 @@ fn all_nodes_stay_announced_while_their_disks_stall() {
     assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
 }
 
-/// All nodes pick addresses from the same slice, and everybody dials at once: the table refuses many an address. Who is refused begins
-/// anew, and nobody else begins LCP once more than he would without him.
+/// All nodes allocate from the same slice and all subscribers dial at once, so the table rejects many
+/// addresses. Only the rejected sessions may restart LCP.
 #[test]
 fn a_refused_address_costs_its_session_alone() {
     let mut refusals = 0;
@@ -224,7 +225,7 @@ fn a_refused_address_costs_its_session_alone() {
             }
         }
         for (session, (begun, refused)) in sessions {
-            // After the third refusal in a row its call is cleared.
+            // A call is cleared after its third consecutive rejection.
             assert_eq!(begun, (1 + refused).min(3), "seed {seed}, session {session:?}");
             refusals += refused;
         }
@@ -396,7 +397,7 @@ mod long {
         assert_eq!(found_by(Bug::RejectIgnored, 5), "judged");
     }
 
-    /// It matters only where a process is back before the others have noticed that it was gone.
+    /// This bug shows only if a process restarts before the other nodes detect its failure.
     #[test]
     #[ignore = "slow: run by test --long"]
     fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {

@@ -1,4 +1,4 @@
-//! The stored encoding of extension lists, and their way through `cluster recover`.
+//! Tests the stored encoding of extension lists, and that `cluster recover` preserves them.
 
 use holdfast_cluster::commands::{
     ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Raise, Take,

@@ -1,5 +1,5 @@
-//! Data directories that releases have written, with every kind of session, still mean the same.
-//! `testbed/stored/README.md` says how they were recorded.
+//! Tests that data directories written by releases, with every kind of session, still decode to the same
+//! values. `testbed/stored/README.md` describes how they were recorded.
 
 mod decoded;
 mod extensions;
@@ -58,7 +58,7 @@ fn stored_tables_decode_as_they_did_in_the_release_that_wrote_them() {
     }
 }
 
-/// A rollback needs this direction.
+/// For a rollback, the previous release must be able to read what this release writes.
 #[test]
 fn stored_rows_are_valid_and_this_release_encodes_them_alike() {
     for (name, directories) in RECORDINGS {

@@ -1,4 +1,4 @@
-//! Who loses its groups to whom, and when.
+//! Tests of failover decisions: which groups move, to which nodes, and when.
 
 use super::*;
 use crate::ids::Epoch;
@@ -19,7 +19,7 @@ fn owned(owner: u64, incarnation: u64) -> Ownership {
     }
 }
 
-/// Nodes 1 and 2 are alive, node 3 is down; all with incarnation 7.
+/// Returns a state in which nodes 1 and 2 are alive and node 3 is down, all with incarnation 7.
 fn judgement() -> Judgement {
     Judgement {
         alive: by_node([(1, 7), (2, 7)]),
@@ -42,7 +42,7 @@ fn due(takeover: &mut Takeover, now: Duration, judgement: &Judgement, groups: &[
     takeover.due(now, judgement, groups, with(&BTreeSet::new()))
 }
 
-/// All members are healthy.
+/// Returns a context in which all members are healthy.
 fn with(witnesses: &BTreeSet<NodeId>) -> Circumstances<'_> {
     Circumstances {
         witnesses,
@@ -179,7 +179,8 @@ fn an_owner_never_heard_or_no_member_loses_what_the_table_knows() {
 
 const NOBODY_VOUCHES: Duration = Duration::from_millis(LEASE_MS + LEASE_MARGIN_MS);
 
-/// These can do nothing, and of those in doubt nobody knows.
+/// Returns service levels for nodes that have lost their routes (`wayless`) or may have lost them
+/// (`in_doubt`).
 fn services(wayless: &[u64], in_doubt: &[u64]) -> BTreeMap<NodeId, Service> {
     let service = |perhaps| Service {
         surely: Extent::Nothing,
@@ -194,7 +195,7 @@ fn services(wayless: &[u64], in_doubt: &[u64]) -> BTreeMap<NodeId, Service> {
     doubts.chain(losses).collect()
 }
 
-/// Nodes 1 to 3 are alive; these have lost their way.
+/// Returns a state in which nodes 1 to 3 are alive, and those in `wayless` have lost their routes.
 fn without_way(wayless: &[u64]) -> Judgement {
     Judgement {
         alive: by_node([(1, 7), (2, 7), (3, 7)]),
@@ -274,7 +275,8 @@ fn whom_doubt_has_reached_is_nobody_to_count_on() {
         services: services(wayless, in_doubt),
         ..without_way(wayless)
     };
-    // Their router is dead: node 3 has found out, node 2 is about to, node 1 begins to doubt just in time.
+    // The shared router has failed. Node 3 has detected it, node 2 is about to, and node 1 becomes uncertain
+    // just in time.
     assert_eq!(due(&mut takeover, T0, &doubts(&[3], &[2, 3]), &groups), []);
     let nobody = doubts(&[3], &[1, 2, 3]);
     assert_eq!(due(&mut takeover, T0 + ms(200), &nobody, &groups), []);
@@ -350,7 +352,7 @@ fn who_lacks_the_core_gives_to_those_who_have_both_and_takes_from_those_who_cann
         ([whole, whole, part], vec![leaves(3, &[1, 2])]),
         ([part, part, nothing], vec![leaves(3, &[1, 2])]),
         ([whole, part, nothing], vec![leaves(2, &[1]), leaves(3, &[1])]),
-        // The router of the core is gone.
+        // The core router has failed, which affects all nodes.
         ([part, part, part], vec![]),
     ];
     for (extents, expected) in cases {

@@ -1,11 +1,11 @@
-//! What a detector says and does where disks are full.
+//! Tests of failover and leadership transfer when a member's disk is full.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// Rounds of 20 ms under our own lead; `full` says with each acknowledgement that its disk is full. Gives whose groups are
-/// to go to whom.
+/// Runs a probe round every 20 ms with node 1 as leader, while node `full` reports a full disk. Returns the
+/// reassignments as (old owner, candidates).
 fn rounds_with_full(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> Vec<(u64, Vec<u64>)> {
     let mut due = Vec::new();
     for time in (from..to).step_by(20) {

@@ -1,4 +1,5 @@
-//! How long a node that is cut off may forward, and what the others may count on.
+//! Tests of how long a partitioned node may forward, and of the horizon (the index applied by all forwarding
+//! nodes).
 
 use super::super::isolation::wait;
 use super::*;
@@ -35,7 +36,8 @@ fn applied(index: u64, leader: u64) -> View {
 
 #[test]
 fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
-    // Who acknowledges the probe of 0 ms, with how long a lease, having applied what; what is applied here in the end.
+    // Each case describes the acknowledgement of the probe sent at 0 ms, and the index that this node then
+    // applies.
     for (from, lease_ms, leader_has, applied_here, forwards) in [
         (2, 200, 10, 10, true),
         (2, 200, 12, 12, true),
@@ -51,7 +53,7 @@ fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
         let expected = if forwards { at(0) + LIMIT } else { Duration::ZERO };
         let case = (from, lease_ms, leader_has, applied_here);
         assert_eq!(liveness.forward_until(), Some(expected), "{case:?}");
-        // That it hears no leader any more takes nothing back.
+        // Losing the leader does not shorten the deadline.
         liveness.set_view(
             at(50),
             View {
@@ -130,7 +132,7 @@ fn the_horizon_is_what_all_have_applied() {
     assert_eq!(told, [Some(8), Some(8)]);
 }
 
-/// Rounds of 20 ms up to a second, in which node 2 acknowledges and has applied 10.
+/// Runs a probe round every 20 ms until `second`. Node 2 acknowledges each probe with applied index 10.
 fn until(liveness: &mut Liveness, second: u64, leader: u64) {
     let end = T0 + Duration::from_secs(second);
     while liveness.poll_timeout() < end {

@@ -1,4 +1,4 @@
-//! What a leader does about members whose threads stall or hang.
+//! Tests of how the leader handles members whose threads stall or hang.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use crate::Timers;
 use crate::datagrams::ReportedHealth;
 use crate::liveness::Health::{self, Hung, Stalling, Unsteady, Well};
 
-/// Node 1 has led for a second, and for the last half of it nodes 1 to 3 have had this health. Returns whose groups go to which nodes.
+/// Runs node 1 as leader for one second. In the second half, nodes 1 to 3 report the given health. Returns
+/// the detector and the reassignments as (old owner, candidates).
 fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
     let mut liveness = one_of_three(1);
     let mut due = Vec::new();

@@ -1,4 +1,4 @@
-//! What a detector says and does of nodes that have lost a way.
+//! Tests of leases and failover for nodes that have lost their routes to the LACs.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ const LOST: Ways = Ways {
     core: Way::There,
 };
 
-/// What a node says that has no way to the LACs, or has both.
+/// Returns a member's status, with the LACs unreachable if `wayless` is set.
 fn with_way(wayless: bool) -> Standing {
     let mut standing = standing(1);
     let lacs = if wayless { Way::Lost } else { Way::There };
@@ -22,7 +22,7 @@ fn with_way(wayless: bool) -> Standing {
     standing
 }
 
-/// Node 3 says that it has no way, or that it has one, with a probe; what it is granted.
+/// Delivers a probe in which node 3 reports its reachability. Returns the granted lease in milliseconds.
 fn say(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
     let probe = Probe {
         sequence: now,
@@ -39,13 +39,13 @@ fn say(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
     granted.expect("acknowledged")
 }
 
-/// A round in which node 3 says so, and what is due then.
+/// Runs a probe round in which node 3 reports its reachability. Returns the reassignments that are then due.
 fn round(liveness: &mut Liveness, now: u64, wayless: bool) -> Vec<Reassign> {
     hear(liveness, now, wayless);
     liveness.reassign(at(now), &groups(), &BTreeSet::new())
 }
 
-/// A round in which node 3 says so.
+/// Runs a probe round in which node 3 reports its reachability.
 fn hear(liveness: &mut Liveness, now: u64, wayless: bool) {
     liveness.handle_timeout(at(now));
     let sequence = liveness.next_sequence - 1;
@@ -160,7 +160,7 @@ fn where_nobody_has_a_way_everybody_is_vouched_for() {
     let mut liveness = one_of_three(1);
     liveness.set_ways(LOST);
     rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
-    // Node 2 is a witness: it has no LACs to answer.
+    // Node 2 has routes, but is a witness and serves no LACs.
     for now in (1_000..3_000).step_by(20) {
         hear(&mut liveness, now, true);
         let due = liveness.reassign(at(now), &groups(), &NodeId::each([2]));

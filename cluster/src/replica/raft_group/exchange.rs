@@ -1,4 +1,4 @@
-//! How a change of the members is carried out here.
+//! Applies committed membership changes to the local Raft node.
 
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
@@ -17,8 +17,8 @@ impl RaftGroup {
             let before = before.map_err(|error| ReplicaError::Entry { index, error })?;
             self.begin_with(&before)?;
         }
-        // A leader that is left out would go on leading without a place in the group, and `raft` then panics. It comes
-        // to that only where leadership changed in the middle of an exchange.
+        // A removed leader would keep leading as a non-member, and `raft` would then panic. This happens only
+        // if the leadership moved during a joint membership change.
         if self.node.raft.state == StateRole::Leader && self.leaves_out(change) {
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, INVALID_ID);
@@ -30,7 +30,7 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// The members before the first change, to a node that was told of none.
+    /// Installs the membership from before the first change, on a joining node that has none yet.
     fn begin_with(&mut self, members: &ConfState) -> Result<(), ReplicaError> {
         let voters = members.voters.iter().map(|id| (*id, ConfChangeType::AddNode));
         let learners = members
@@ -56,7 +56,7 @@ impl RaftGroup {
         let id = self.node.raft.id;
         match (change.leave_joint(), change.enter_joint()) {
             (true, _) => !self.members.voters.contains(&id),
-            // Until the exchange is complete the old voters keep their votes.
+            // The old voters keep their votes until the joint configuration ends.
             (false, Some(_)) => false,
             (false, None) => {
                 let voter = raft::eraftpb::ConfChangeType::AddNode;
@@ -68,7 +68,7 @@ impl RaftGroup {
         }
     }
 
-    /// Waits for an election as long as our rank among the voters says.
+    /// Sets the election timeout from this node's rank among the voters.
     pub(super) fn rank(&mut self) {
         let rank = self.members().rank(NodeId::new(self.node.raft.id)).min(RANKS - 1);
         self.election_ticks = ELECTION_TICKS + rank * RANK_TICKS;

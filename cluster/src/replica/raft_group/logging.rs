@@ -1,10 +1,11 @@
-//! What `raft` says of itself.
+//! Forwards the log output of the `raft` crate to `tracing`.
 
 use slog::{Drain, Logger, OwnedKVList, Record, o};
 
 const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::logging";
 
-/// Hands raft's own log lines to `tracing`. What raft calls info is detail to an operator.
+/// A `slog` drain that writes to `tracing`. Raft's info level becomes debug, because it is too detailed for
+/// operators.
 struct Tracing;
 
 impl Drain for Tracing {

@@ -1,4 +1,4 @@
-//! Messages on their way out, and the whole table in both directions.
+//! Sends Raft messages, and drives snapshot transfers in both directions.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ impl RaftGroup {
         self.node.mut_store().offer = None;
     }
 
-    /// Sends as much of the table as the window allows.
+    /// Sends as many snapshot chunks as the window allows.
     fn fill(&mut self, to: NodeId) {
         let parts = self.outgoing.get_mut(&to).map(Outgoing::fill);
         for part in parts.into_iter().flatten() {
@@ -131,7 +131,7 @@ impl RaftGroup {
         self.arrived = Some(table);
         self.receive_raft(message)?;
         if self.node.snap().is_none() {
-            // It was of no use any more.
+            // Raft ignored the snapshot, which is no longer needed.
             self.arrived = None;
         }
         Ok(())

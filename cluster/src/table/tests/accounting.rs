@@ -1,4 +1,4 @@
-//! Accounting records owed, and table time.
+//! Tests of pending accounting records and table time.
 
 use super::*;
 
@@ -106,7 +106,7 @@ fn finalize(sequence: u64, input_octets: u64) -> Finalize {
     }
 }
 
-/// The figure is 64 bits wide up to the record.
+/// Also checks that the counters keep all 64 bits.
 #[test]
 fn s_161_the_last_traffic_of_a_session_is_told_once_and_goes_with_the_stop() {
     let mut bench = Bench::with_tunnel(0x0301);

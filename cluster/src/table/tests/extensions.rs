@@ -1,4 +1,4 @@
-//! The extension lists of rows.
+//! Tests of the rows' extension lists.
 
 use super::*;
 

@@ -23,7 +23,7 @@ pub(super) fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
 }
 
-/// Why, whosever part of a change it was.
+/// Returns the reason for a refusal, unwrapping `Refusal::Session`. Panics if the command was accepted.
 pub(super) fn refusal(verdict: Verdict) -> Refusal {
     match verdict {
         Verdict::Refused(Refusal::Session { why, .. }) => *why,

@@ -1,4 +1,4 @@
-//! Who may change what: groups, epochs, incarnations, lives.
+//! Tests of group ownership and fencing: epochs, process incarnations and tunnel generations.
 
 use holdfast_protocol::Group;
 
@@ -120,7 +120,7 @@ fn a_reclaimed_tunnel_refuses_its_earlier_life() {
     );
 }
 
-/// Nodes 2 and 3 have registered, node 1 owns everything.
+/// Returns a table in which node 1 owns all groups, and nodes 2 and 3 have registered.
 fn three_nodes() -> Bench {
     let mut bench = Bench::with_tunnel(0x0301);
     for node in [2, 3] {

@@ -1,4 +1,4 @@
-//! Sessions and their addresses.
+//! Tests of session changes and address assignment.
 
 use super::*;
 
@@ -222,7 +222,7 @@ fn s_153_another_users_session_is_replaced_where_that_is_asked_for() {
             Some((tunnel(0x0301), session(holder)))
         );
         if holder == 2 {
-            // Ann's session is over, and she gets the address back no more than anybody.
+            // The replaced session is closed, and its user has no special claim to the address.
             assert!(bench.session(0x0301, 1).is_some_and(|row| !row.is_open()));
             assert!(bench.remove(0x0301, 1).is_accepted());
             assert!(matches!(

@@ -1,4 +1,4 @@
-//! A table into a snapshot and back.
+//! Tests of taking and restoring snapshots.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Tunnels: birth, revisions, sequence numbers, end.
+//! Tests of tunnel creation, revisions, sequence numbers and removal.
 
 use super::*;
 use crate::ids::NodeId;
@@ -267,7 +267,7 @@ fn a_closing_tunnel_takes_its_sessions_with_it() {
     assert!(matches!(refusal(bench.run(back)), Refusal::Malformed(_)));
 }
 
-/// A peer that we call has no id yet, and may be called twice.
+/// A new outbound tunnel has no peer tunnel ID yet, and several may go to the same peer.
 #[test]
 fn tunnels_that_we_open_are_known_from_version_8_on() {
     let mut bench = Bench::new();

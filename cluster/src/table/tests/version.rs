@@ -1,4 +1,4 @@
-//! The version that all members know.
+//! Tests of the table version and of the features that depend on it.
 
 use super::*;
 use crate::ids::NodeId;

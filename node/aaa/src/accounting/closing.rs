@@ -15,30 +15,31 @@ use holdfast_cluster::table::Owed;
 
 use super::Sender;
 
-/// What the packet threads may need until they have heard that a session is gone. A thread that takes longer has stalled, and throws
-/// away what waited for it.
+/// Time allowed for the packet threads to apply the removal of a session. A thread that takes longer has
+/// stalled, and discards its backlog.
 pub const LAST_PACKETS: Duration = Duration::from_millis(500);
 
-/// How long the owner waits for members that do not say that they have closed a Stop.
+/// How long the owner waits for members that have not reported their final counters for a Stop.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long Stops wait after an outage. When a partition heals, a quorum forms before the last members have reconnected,
 /// and only those members know what they forwarded during the outage.
 const RECONNECT: Duration = Duration::from_secs(2);
 
-/// Stops that get their traffic with one command, which must fit into a log entry.
+/// Maximum Stops whose counters are stored with one table command, which must fit into a Raft log entry.
 const FINAL_AT_ONCE: usize = 1_024;
 
-/// See the module.
+/// Tracks which Stop records are still waiting for final traffic counters.
 #[derive(Debug, Default)]
 pub struct Closing {
-    /// Stops that packet threads of this node may still add to, with the time of their appearance.
+    /// Stops whose counters this node's packet threads may still change, with the time when each was first
+    /// seen.
     open: VecDeque<(u64, Duration)>,
     /// The records of those Stops, by sequence number.
     records: BTreeMap<u64, Arc<Owed>>,
-    /// The first record that this node has not seen.
+    /// Sequence number of the first record that this node has not seen.
     seen_before: u64,
-    /// Stops of this node whose traffic is to be known, since when.
+    /// Stops that this node must send and that need final counters, with the time when each began to wait.
     wanted: BTreeMap<u64, Duration>,
     /// See [`RECONNECT`].
     paused_until: Duration,
@@ -69,7 +70,7 @@ impl Closing {
         }
     }
 
-    /// All records up to `sequence` have been seen here; it is a Stop, or not.
+    /// Registers the record `sequence`, and marks all earlier records as seen.
     pub fn note(&mut self, now: Duration, sequence: u64, is_stop: bool) {
         if sequence < self.seen_before {
             return;
@@ -80,17 +81,18 @@ impl Closing {
         }
     }
 
-    /// There is no record before `next` that has not been seen.
+    /// Marks all records before `next` as seen.
     pub fn seen(&mut self, next: u64) {
         self.seen_before = self.seen_before.max(next);
     }
 
-    /// The first record that was not seen.
+    /// Returns the sequence number of the first record that has not been seen.
     pub fn seen_before(&self) -> u64 {
         self.seen_before
     }
 
-    /// The Stops that this node has just closed: what it says of their sessions now is its last word.
+    /// Closes and returns the Stops whose drain time has passed. This node's counters for their sessions are
+    /// now final.
     pub fn close(&mut self, now: Duration) -> Vec<u64> {
         let over = self
             .open
@@ -100,30 +102,30 @@ impl Closing {
         self.open.drain(..over).map(|(sequence, _)| sequence).collect()
     }
 
-    /// All Stops with lower numbers are closed here.
+    /// Returns the sequence number below which this node has closed all Stops.
     pub fn closed_before(&self) -> u64 {
         self.open
             .front()
             .map_or(self.seen_before, |(sequence, _)| *sequence)
     }
 
-    /// The traffic of a Stop is wanted here.
+    /// Starts waiting for the final counters of a Stop.
     pub fn want(&mut self, now: Duration, sequence: u64) {
         self.wanted.entry(sequence).or_insert(now);
     }
 
-    /// This node has no quorum at the moment.
+    /// Records that this node currently has no quorum.
     pub fn note_outage(&mut self, now: Duration) {
         self.paused_until = now + RECONNECT;
     }
 
-    /// It is wanted no longer.
+    /// Stops waiting for the Stops that match `is_forgotten`.
     pub fn forget(&mut self, is_forgotten: impl Fn(u64) -> bool) {
         self.wanted.retain(|sequence, _| !is_forgotten(*sequence));
     }
 
-    /// Takes the oldest Stops whose counters are final, as many as one command holds. `members` have closed the Stops before
-    /// their numbers.
+    /// Takes the oldest Stops whose counters are final, as many as fit into one command. `members` holds each
+    /// connected member's [`Self::closed_before`].
     pub fn take_final(&mut self, now: Duration, members: &[u64]) -> Vec<u64> {
         if now < self.paused_until {
             return Vec::new();
@@ -146,14 +148,14 @@ impl Closing {
         found
     }
 
-    /// When to look again.
+    /// Returns the time of the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let own = self.open.front().map(|(_, since)| *since + LAST_PACKETS);
         let others = self.wanted.values().next().map(|since| self.deadline(*since));
         own.into_iter().chain(others).min()
     }
 
-    /// Until when a Stop waits for connected members.
+    /// Returns the time until which a Stop waits for connected members.
     fn deadline(&self, wanted_since: Duration) -> Duration {
         wanted_since.max(self.paused_until) + LAST_PACKETS + PATIENCE
     }

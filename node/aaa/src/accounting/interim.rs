@@ -10,23 +10,23 @@ use holdfast_protocol::SessionIds;
 
 use crate::dataplane::split_map::SplitMap;
 
-/// Seconds: a shorter interval is raised to it (RFC 2869 §5.16, S-156).
+/// Minimum interim interval in seconds. Shorter intervals are raised to it (RFC 2869 §5.16, S-156).
 pub const INTERVAL_MIN_S: u32 = 60;
 
-/// What a session's schedule follows from.
+/// The session fields that determine its interim schedule.
 #[derive(Clone, Copy, Debug)]
 pub struct Session<'a> {
     /// Acct-Session-Id.
     pub name: &'a str,
-    /// Table time in milliseconds when it first opened.
+    /// Table time in milliseconds when the session first opened.
     pub opened_ms: u64,
-    /// Seconds, from its own row; 0: as configured.
+    /// The session's own interim interval in seconds, or 0 to use the configured default.
     pub interval_s: u32,
-    /// Network protocols that are open: when one comes up later than the first, the server learns its addresses at once.
+    /// Number of open NCPs. When a second one opens, an Interim-Update reports its addresses immediately.
     pub families: usize,
 }
 
-/// Packed, because every node has one for every session.
+/// The schedule of one session. It is packed because every node stores one for every session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(Rust, packed(2))]
 struct Plan {
@@ -54,7 +54,7 @@ impl Plan {
         }
     }
 
-    /// The first time of the schedule that is yet to come.
+    /// Returns the first scheduled time after `now_ms`.
     fn after(&self, now_ms: u64) -> u64 {
         let interval_ms = u64::from(self.interval_s) * 1_000;
         match now_ms.checked_sub(self.first_ms) {
@@ -64,29 +64,29 @@ impl Plan {
     }
 }
 
-/// FNV-1a: the same on every node.
+/// Hashes a session ID with FNV-1a, which gives the same result on every node.
 fn spread(name: &str) -> u64 {
     name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
         (hash ^ u64::from(octet)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// See the module.
+/// The Interim-Update schedules of all sessions.
 #[derive(Debug, Default)]
 pub struct Interims {
-    /// Seconds, for sessions that have no interval of their own; 0: they have no interims.
+    /// Interval in seconds for sessions that have none of their own. 0 disables their Interim-Updates.
     default_s: u32,
     plans: SplitMap<SessionIds, Plan>,
     due: BTreeSet<(u64, SessionIds)>,
 }
 
 impl Interims {
-    /// From now on sessions without an interval of their own have this one. Those that are known are to be put again.
+    /// Sets the default interval. It applies to an existing session only after another call to [`Self::put`].
     pub fn set_default(&mut self, interval_s: u32) {
         self.default_s = interval_s;
     }
 
-    /// A session is open, at this table time.
+    /// Adds or updates an open session. `now_ms` is table time.
     pub fn put(&mut self, now_ms: u64, ids: SessionIds, session: &Session) {
         let interval_s = match session.interval_s {
             0 => self.default_s,
@@ -112,21 +112,21 @@ impl Interims {
         self.plans.insert(ids, plan);
     }
 
-    /// An Interim-Update has reported the session as online at this elapsed time of the table.
+    /// Records that an Interim-Update reported the session as online at this elapsed time of the table.
     pub fn note_reported(&mut self, ids: SessionIds, elapsed_ms: u64) {
         if let Some(plan) = self.plans.get_mut(&ids) {
             plan.reported_s = u32::try_from(elapsed_ms.div_ceil(1_000)).unwrap_or(u32::MAX);
         }
     }
 
-    /// The last such time; 0 if none is known.
+    /// Returns the table's elapsed time at the session's last Interim-Update, or 0 if none is known.
     pub fn reported_ms(&self, ids: SessionIds) -> u64 {
         self.plans
             .get(&ids)
             .map_or(0, |plan| u64::from(plan.reported_s) * 1_000)
     }
 
-    /// A session that was due is due again at this table time. Its schedule stays the same.
+    /// Makes a session due again at table time `at_ms`, without shifting its regular schedule.
     pub fn retry(&mut self, ids: SessionIds, at_ms: u64) {
         if let Some(plan) = self.plans.get_mut(&ids) {
             self.due.remove(&(plan.next_ms, ids));
@@ -135,20 +135,20 @@ impl Interims {
         }
     }
 
-    /// A session is gone.
+    /// Removes a session's schedule.
     pub fn remove(&mut self, ids: SessionIds) {
         if let Some(plan) = self.plans.remove(&ids) {
             self.due.remove(&(plan.next_ms, ids));
         }
     }
 
-    /// Nothing is known.
+    /// Removes all schedules.
     pub fn clear(&mut self) {
         self.plans = SplitMap::default();
         self.due.clear();
     }
 
-    /// The sessions that are due, `max` of them at most; each is due again an interval later.
+    /// Returns up to `max` sessions that are due, and schedules their next update.
     pub fn take_due(&mut self, now_ms: u64, max: usize) -> Vec<SessionIds> {
         let mut taken = Vec::new();
         while taken.len() < max {
@@ -165,7 +165,7 @@ impl Interims {
         taken
     }
 
-    /// Table time in milliseconds when the next one is due.
+    /// Returns the table time in milliseconds at which the next update is due.
     pub fn poll_timeout(&self) -> Option<u64> {
         self.due.first().map(|(at_ms, _)| *at_ms)
     }
@@ -191,7 +191,7 @@ mod tests {
         }
     }
 
-    /// When it is due from 1 s on, until `until_ms`, looking each second.
+    /// Polls once a second from `from_ms` to `until_ms`, and returns the times at which an update was due.
     fn due(interims: &mut Interims, from_ms: u64, until_ms: u64) -> Vec<u64> {
         (from_ms / 1_000..=until_ms / 1_000)
             .map(|second| second * 1_000)

@@ -34,18 +34,18 @@ mod authentic {
     pub(super) const REMOTE: u32 = 3;
 }
 
-/// Who speaks: the same for all nodes of a cluster.
+/// The NAS settings for accounting records. They are identical on all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nas {
-    /// As for any request.
+    /// The NAS attributes that every RADIUS request carries.
     pub identity: NasIdentity,
-    /// Our host name in tunnels.
+    /// The local L2TP host name.
     pub host_name: String,
-    /// Whether the session of a subscriber whom another LNS serves is told of as a link of a tunnel (RFC 2867).
+    /// Whether switched sessions are reported with Tunnel-Link-Start and Tunnel-Link-Stop (RFC 2867).
     pub tunnel_links: bool,
 }
 
-/// An Accounting-Request. An error names what does not fit.
+/// Builds an Accounting-Request. The error names the attribute that does not fit.
 pub fn content(nas: &Nas, request: &Request) -> Result<Content, TooLong> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     write(&mut packet, nas, request);
@@ -104,7 +104,8 @@ fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
     }
 }
 
-/// Of the NAS as a whole; an Acct-Session-Id is required all the same (RFC 2866 §5.5).
+/// Writes an Accounting-On or Accounting-Off. These concern the whole NAS, but still require an
+/// Acct-Session-Id (RFC 2866 §5.5).
 fn write_nas(packet: &mut Builder, nas: &Nas, (status, name): (u32, &str), unix_s: u64) {
     packet.u32(attribute::ACCT_STATUS_TYPE, status);
     nas_attributes(packet, &nas.identity);
@@ -115,7 +116,7 @@ fn write_nas(packet: &mut Builder, nas: &Nas, (status, name): (u32, &str), unix_
 
 fn write_session(packet: &mut Builder, nas: &Nas, status: u32, facts: &SessionFacts<'_>, unix_s: u64) {
     packet.u32(attribute::ACCT_STATUS_TYPE, status);
-    // Before its first tick the table does not know the time: a record without one is dated when it comes.
+    // The table has no time before its first tick. Without a timestamp, the server uses the arrival time.
     if unix_s > 0 {
         packet.u32(attribute::EVENT_TIMESTAMP, seconds(unix_s));
     }
@@ -125,7 +126,8 @@ fn write_session(packet: &mut Builder, nas: &Nas, status: u32, facts: &SessionFa
     }
 }
 
-/// The tunnel by which another LNS serves him (RFC 2868 §3); that of the LAC has no tag.
+/// Writes tagged attributes for the tunnel to the next LNS (RFC 2868 §3). The attributes of the LAC's tunnel
+/// have no tag.
 fn write_onward(packet: &mut Builder, onward: &Onward) {
     const TAG: u8 = 1;
     let endpoint = endpoint(&onward.endpoint).map(|endpoint| endpoint.ip().to_string());
@@ -167,7 +169,7 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, onward: Option<&Onward>)
                     .ipv4(attribute::FRAMED_IP_ADDRESS, address)
                     .ipv4(attribute::FRAMED_IP_NETMASK, Ipv4Addr::BROADCAST);
             }
-            // The prefixes follow by what they are for.
+            // IPv6 prefixes are written below, as link prefix or delegated prefix.
             Some(IpAddr::V4(_) | IpAddr::V6(_)) | None => {}
         }
     }
@@ -188,7 +190,7 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, onward: Option<&Onward>)
 fn write_usage(packet: &mut Builder, traffic: Option<&Traffic>, lasted: Duration) {
     packet.u32(attribute::ACCT_SESSION_TIME, seconds(lasted.as_secs()));
     let Some(traffic) = traffic else { return };
-    // S-161: 32 bits, and how often they overflowed.
+    // S-161: the low 32 bits go into the Octets attributes, and the high bits into Gigawords.
     packet
         .u32(attribute::ACCT_INPUT_OCTETS, traffic.input_octets as u32)
         .u32(

@@ -1,7 +1,7 @@
 //! Decides which accounting requests are sent when, and delivers each Start and Stop at least once.
 //!
 //! ```text
-//!            owe()                     its turn                  answered()             acknowledged()
+//!            queued                    unblocked                 answered()             acknowledged()
 //!   outbox ────────> waiting ────────────────> ready ──> in flight ──────────> delivered ─────────────> removed
 //!                    for the session's Start,  ^               │
 //!                    for an Interim-Update in  └───────────────┘
@@ -9,16 +9,18 @@
 //!                    counters
 //! ```
 //!
-//! Each session has one request in flight at a time, in the order of its records. The RADIUS client retransmits a
-//! request and tries all servers of a group. When the client gives up, the group counts as unresponsive: one record at
-//! a time is retried, with exponential backoff, until one is answered. Interim-Updates are not retried. They are
-//! dropped while the group is unresponsive, unless nothing else could test the group, and so is one that is still
-//! unsent when the next is due.
+//! Each session has one request in flight at a time, in the order of its records. The RADIUS client
+//! retransmits a request and tries all servers of a group. When the client gives up, the group is marked
+//! unresponsive: one record at a time is retried, with exponential backoff, until one is answered.
 //!
-//! A group counts as unresponsive only if it has answered nothing since the request was sent. [`left_out`] handles a
-//! single record that gets no reply while others do.
+//! Interim-Updates are not retried. They are dropped while the group is unresponsive, unless no other request
+//! could test the group. An update that is still unsent when the next is due is also dropped.
 //!
-//! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner finds it.
+//! A group is marked unresponsive only if it has answered nothing since the request was sent. [`left_out`]
+//! handles a single record that gets no reply while others do.
+//!
+//! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner
+//! finds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,87 +38,89 @@ mod acknowledgement;
 mod left_out;
 mod outcomes;
 
-/// Requests under way to one group of servers.
+/// Maximum requests in flight to one server group.
 pub const WINDOW: usize = 64;
 
-/// Interims of one group that wait. More are dropped: the next ones say more.
+/// Maximum queued Interim-Updates per server group. The excess is dropped, because later updates supersede
+/// it.
 pub const INTERIMS_MAX: usize = 65_536;
 
-/// Records that are acknowledged to the table at once.
+/// Maximum records per acknowledgement command to the session table.
 const ACKNOWLEDGE_AT_ONCE: usize = 1_024;
 
-/// No further records are acknowledged while this many await the table's verdict. Their commands overtake those of calls.
+/// No further records are acknowledged while this many await the table's result. The limit is needed because
+/// acknowledgements take priority over the commands of calls.
 const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_AT_ONCE;
 
-/// How long delivered records wait for others to be acknowledged with.
+/// How long a delivered record waits, so that it can be acknowledged in a batch.
 const ACKNOWLEDGE_DELAY: Duration = Duration::from_millis(200);
 
-/// From one attempt to the next while a group is silent: the first, doubled up to the last.
+/// Bounds of the exponential backoff while a server group is unresponsive.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// Names a request in its outcome.
+/// Identifies a request when its outcome is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
-    /// The Accounting-On of a group, by its number here.
+    /// A server group's Accounting-On, with a number that the sender assigns.
     On(u64),
-    /// A record of the outbox.
+    /// A Start or Stop, with its sequence number in the table's outbox.
     Owed(u64),
-    /// An interim, by its number here.
+    /// An Interim-Update, with a number that the sender assigns.
     Interim(u64),
 }
 
-/// A session as it is, for the server.
+/// A snapshot of a session for an Interim-Update.
 #[derive(Clone, Debug)]
 pub struct Interim {
-    /// Its tunnel.
+    /// The row of the session's tunnel.
     pub tunnel: Arc<TunnelRow>,
-    /// As the table has it.
+    /// The session's row.
     pub session: Arc<SessionRow>,
-    /// So far.
+    /// Traffic counters since the session opened.
     pub traffic: Traffic,
-    /// How long it has been open.
+    /// How long the session has been open.
     pub lasted: Duration,
-    /// When this was, in seconds since 1970.
+    /// Time of the snapshot, in seconds since 1970.
     pub unix_s: u64,
 }
 
-/// What is to be told.
+/// The content of an Accounting-Request.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// The cluster begins: sessions that the server still knows are over.
+    /// Accounting-On: the cluster is new, so all sessions that the server still lists have ended.
     On {
-        /// When, in seconds since 1970.
+        /// Event time in seconds since 1970.
         unix_s: u64,
     },
-    /// The cluster ends, and no session with it.
+    /// Accounting-Off: the cluster is shutting down and has no sessions left.
     Off {
-        /// When, in seconds since 1970.
+        /// Event time in seconds since 1970.
         unix_s: u64,
     },
-    /// A Start, or a Stop with its traffic.
+    /// A Start, or a Stop with its final counters.
     Owed(Arc<Owed>, Option<Traffic>),
-    /// How far a session is.
+    /// An Interim-Update.
     Interim(Arc<Interim>),
 }
 
-/// What is to be done.
+/// An action that the caller must perform.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// Have a server of the group receive this, and say whether one did.
+    /// Send a request to a server group, and report the outcome to the sender.
     Send {
-        /// Names the outcome.
+        /// Identifies the request when its outcome is reported.
         key: Key,
-        /// Whose.
+        /// Name of the server group.
         group: Arc<str>,
-        /// What.
+        /// The request to send.
         request: Request,
     },
-    /// These are delivered: they may leave the table.
+    /// Remove these delivered records from the session table.
     Acknowledge(Vec<u64>),
 }
 
-/// What happened since it was last asked.
+/// Event counts since the last call to [`Sender::take_tally`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Starts and Stops that a server has confirmed.
@@ -125,9 +129,10 @@ pub struct Tally {
     pub interims: u64,
     /// Requests that no server of their group has answered.
     pub unanswered: u64,
-    /// Interims that were not sent, or not repeated.
+    /// Interim-Updates that were dropped unsent or got no reply.
     pub interims_dropped: u64,
-    /// Starts and Stops that are given up: servers that answered others never confirmed them.
+    /// Starts and Stops that were abandoned, because the servers kept ignoring them while answering other
+    /// records.
     pub given_up: u64,
     /// Accounting-Ons given up because a session began first.
     pub on_given_up: u64,
@@ -138,9 +143,9 @@ struct Record {
     owed: Arc<Owed>,
     group: Arc<str>,
     traffic: Option<Traffic>,
-    /// Since the group last answered it or nothing at all.
+    /// Backoff state, if the servers have ignored this record while answering others.
     left_out: Option<LeftOut>,
-    /// Its next attempt is not due.
+    /// Whether the record is waiting for its backoff to expire.
     rests: bool,
 }
 
@@ -159,11 +164,11 @@ struct SessionQueue {
 
 #[derive(Debug, Default)]
 struct ServerGroup {
-    /// Its number in [`Key::On`] and its time, while an On is to be delivered.
+    /// The pending Accounting-On: its number in [`Key::On`] and its event time.
     on: Option<(u64, u64)>,
     ready: BTreeSet<u64>,
     interims: BTreeSet<u64>,
-    /// Records that were left out, by when they are tried again.
+    /// Records that the servers ignored, ordered by retry time.
     resting: BTreeSet<(Duration, u64)>,
     under_way: usize,
     answered_at: Option<Duration>,
@@ -176,35 +181,36 @@ struct Silence {
     until: Duration,
 }
 
-/// See the module.
+/// Queues, orders and retries the accounting requests of this node.
 #[derive(Debug, Default)]
 pub struct Sender {
     records: BTreeMap<u64, Record>,
     queues: BTreeMap<String, SessionQueue>,
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<Interim>)>,
-    /// By request under way, its group and when it was sent.
+    /// The server group and send time of each request in flight.
     under_way: BTreeMap<Key, (Arc<str>, Duration)>,
     next_number: u64,
-    /// Delivered, and the table is yet to be asked to let them go.
+    /// Delivered records whose removal has not been proposed to the table yet.
     unasked: BTreeSet<u64>,
     unasked_since: Option<Duration>,
-    /// Delivered, and it was asked.
+    /// Delivered records whose removal has been proposed.
     asked: BTreeSet<u64>,
     tally: Tally,
     notices: Vec<Notice>,
 }
 
 impl Sender {
-    /// The cluster begins: this group is told before anything else, unless a session begins first.
+    /// Queues an Accounting-On as the first request to `group`. It is abandoned if a session starts before it
+    /// is delivered.
     pub fn announce(&mut self, group: &str, unix_s: u64) {
         self.next_number += 1;
         let number = self.next_number;
         self.group(group).1.on = Some((number, unix_s));
     }
 
-    /// A record of a group of tunnels of this node. Without servers there is nobody to deliver it to: it is settled. One that is known
-    /// is passed over.
+    /// Queues a pending Start or Stop from one of this node's tunnel groups. Without a server `group`, the
+    /// record is acknowledged unsent. Duplicates are ignored.
     pub fn owe(&mut self, now: Duration, owed: &Arc<Owed>, group: Option<&str>) {
         let sequence = owed.sequence;
         let is_delivered = self.unasked.contains(&sequence) || self.asked.contains(&sequence);
@@ -238,14 +244,15 @@ impl Sender {
         self.refresh(&name);
     }
 
-    /// Whether a record is a Stop that waits for its traffic.
+    /// Returns whether a record is a Stop that is waiting for its final counters.
     pub fn wants_traffic(&self, sequence: u64) -> bool {
         self.records
             .get(&sequence)
             .is_some_and(|record| !record.is_complete())
     }
 
-    /// The traffic of a Stop, as every copy of it is to say.
+    /// Sets the final counters of a Stop. Only the first call has an effect, so that all copies of the Stop
+    /// are identical.
     pub fn finalize(&mut self, sequence: u64, traffic: Traffic) {
         let Some(record) = self.records.get_mut(&sequence) else {
             return;
@@ -265,7 +272,7 @@ impl Sender {
         self.finalize(last.sequence, last.traffic.unwrap_or_default());
     }
 
-    /// A session of this node is due for an interim.
+    /// Queues an Interim-Update for a session of this node, or drops it if it cannot be sent soon.
     pub fn interim(&mut self, group: &str, interim: Interim) {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
@@ -275,7 +282,7 @@ impl Sender {
             state.interims.len() < INTERIMS_MAX && (state.silent.is_none() || is_idle) && state.on.is_none();
         let queue = self.queues.entry(name.clone()).or_default();
         match queue.interim {
-            // Not even the last one is answered.
+            // The previous update is still in flight.
             Some(number) if self.under_way.contains_key(&Key::Interim(number)) => {
                 self.tally.interims_dropped += 1;
             }
@@ -297,7 +304,8 @@ impl Sender {
         }
     }
 
-    /// Records of other tunnels are another node's now. What is under way may still arrive, as the other's copy does.
+    /// Drops the requests of tunnels that have moved to another node. A request in flight may still arrive,
+    /// in addition to the new owner's copy.
     pub fn retain(&mut self, is_own: impl Fn(TunnelId) -> bool) {
         let dropped = self.records.values().filter(|record| !is_own(record.owed.tunnel));
         let dropped: Vec<u64> = dropped.map(|record| record.owed.sequence).collect();
@@ -317,45 +325,45 @@ impl Sender {
         }
     }
 
-    /// The table has no record below this number any more.
+    /// Drops all records with sequence numbers below `first`, after the table has removed them.
     pub fn forget_before(&mut self, first: u64) {
         while let Some((&sequence, _)) = self.records.range(..first).next() {
             self.drop_record(sequence);
         }
     }
 
-    /// The table does not have it any more.
+    /// Drops a record that the table has removed.
     pub fn forget(&mut self, sequence: u64) {
         self.drop_record(sequence);
     }
 
-    /// A record that is yet to be delivered.
+    /// Returns the undelivered record with this sequence number.
     pub fn owed(&self, sequence: u64) -> Option<&Arc<Owed>> {
         self.records.get(&sequence).map(|record| &record.owed)
     }
 
-    /// Records that are yet to be delivered.
+    /// Returns the number of undelivered records.
     pub fn waiting(&self) -> usize {
         self.records.len()
     }
 
-    /// Groups of which no server answers.
+    /// Returns the names of the unresponsive server groups.
     pub fn silent(&self) -> impl Iterator<Item = &str> {
         let silent = self.groups.iter().filter(|(_, group)| group.silent.is_some());
         silent.map(|(name, _)| &**name)
     }
 
-    /// What has happened since this was last asked.
+    /// Returns and resets the event counts.
     pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }
 
-    /// What has to be said of single records since this was last asked.
+    /// Takes the warnings about records that the servers keep ignoring.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.notices)
     }
 
-    /// The next thing to do.
+    /// Returns the next action for the caller.
     pub fn poll_output(&mut self, now: Duration) -> Option<Command> {
         self.wake(now);
         if let Some(acknowledge) = self.acknowledge(now) {
@@ -385,7 +393,7 @@ impl Sender {
         })
     }
 
-    /// When to poll again, if nothing happens before.
+    /// Returns the time at which to poll again, unless another event occurs first.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let retries = self.groups.values().filter_map(ServerGroup::retry_at);
         let acknowledging = self.acknowledge_at();
@@ -450,7 +458,7 @@ impl Sender {
         }
     }
 
-    /// Has the first record of a session sent if nothing is in its way.
+    /// Marks the first record of a session as ready, unless something blocks it.
     fn refresh(&mut self, name: &str) {
         let Some(queue) = self.queues.get(name) else {
             return;
@@ -495,7 +503,7 @@ impl Sender {
         self.refresh(name);
     }
 
-    /// One that waits goes unsent.
+    /// Drops a queued Interim-Update without sending it.
     fn drop_interim(&mut self, number: u64) {
         self.tally.interims_dropped += 1;
         if let Some((group, _)) = self.interims.get(&number)

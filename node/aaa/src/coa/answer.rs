@@ -5,7 +5,7 @@ use std::fmt;
 use crate::radius::dictionary::{Code, attribute};
 use crate::radius::{Builder, Packet, TooLong};
 
-/// Acct-Terminate-Cause: Admin Reset (RFC 2866 §5.10), what a Disconnect-Request ends a session with.
+/// The Acct-Terminate-Cause of a session that a Disconnect-Request ends: Admin Reset (RFC 2866 §5.10).
 const ADMIN_RESET: u32 = 6;
 
 /// Why a request was refused (RFC 5176 §3.5).
@@ -25,23 +25,22 @@ pub enum ErrorCause {
 }
 
 impl ErrorCause {
-    /// As it stands in the attribute.
+    /// Returns the value of the Error-Cause attribute.
     pub const fn code(self) -> u32 {
         self as u32
     }
 }
 
-/// A refusal: what the client is told, and why in words for the log.
+/// Why a CoA or Disconnect request is answered with a NAK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// For the NAK.
+    /// The Error-Cause to send in the NAK.
     pub cause: ErrorCause,
-    /// For the log; names attributes and repeats no values.
+    /// Explanation for the log. It names attributes, but never contains their values.
     pub why: String,
 }
 
 impl Refusal {
-    /// With its reason.
     pub fn new(cause: ErrorCause, why: impl Into<String>) -> Self {
         let why = why.into();
         Self { cause, why }
@@ -54,7 +53,8 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The answer to a request that was verified: State and every Proxy-State as they came, in their order.
+/// Encodes the reply to a verified request. State and all Proxy-State attributes are copied unchanged and in
+/// order.
 pub fn encode(
     request: &Packet<'_>,
     outcome: Result<(), ErrorCause>,
@@ -94,7 +94,8 @@ mod tests {
 
     const SECRET: &[u8] = b"radsecret";
 
-    /// `verify_reply` refuses Proxy-State, which is right for a client; so these are looked at by hand.
+    /// Encodes a reply, and returns its code and attributes. Checks the authenticator directly, because
+    /// `verify_reply` is for clients and rejects Proxy-State.
     fn answered(code: Code, outcome: Result<(), ErrorCause>) -> (u8, Vec<(u8, Vec<u8>)>) {
         let mut request = Builder::new(code, 77);
         request

@@ -18,32 +18,32 @@ use crate::radius::reply::{interim_interval, shorten, take_expiry};
 use crate::radius::service::{self, Context, Wanted};
 use crate::radius::{Attribute, Packet, WrongValue};
 
-/// Class attributes that a session may have; a request with more is refused.
+/// Maximum Class attributes per session. A request with more is rejected.
 const CLASSES_MAX: usize = 16;
 
 const UNCHANGEABLE: &str = "cannot be changed in an active session";
 const OTHER_SERVICE: &str = "must be Framed-User";
 
-/// A request that was read.
+/// A parsed CoA or Disconnect request.
 #[derive(Debug)]
 pub struct Reading<'a> {
-    /// What is to change.
+    /// The requested change, or the reason to reject the request.
     pub change: Result<Change, Refusal>,
-    /// The traffic that its access lists are for.
+    /// The directions and address families that the request's access lists cover.
     pub replaced: Replaced,
-    /// What became of each attribute that does not just name the session.
+    /// The outcome of each attribute, except those that only identify the session.
     pub findings: Vec<Finding<'a>>,
     /// The attributes that [`super::repeats::check`] must still compare with the session.
     pub repeated: Vec<Item<'a>>,
 }
 
-/// What a CoA-Request wants.
+/// Parses the changes in a CoA-Request.
 pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     let (mut change, mut service) = (Change::default(), service::Draft::new(context));
     let mut repeated = Vec::new();
     let mut findings = findings(packet, context, |place, item| {
         match (service.take(place, item), item.action) {
-            // The server is told that nothing has changed, which it would not be after an ACK.
+            // Reject instead of ignoring, because an ACK would wrongly confirm the change.
             (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
             (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
             (Some(outcome), _) => outcome,
@@ -80,7 +80,8 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     }
 }
 
-/// What a Disconnect-Request wants changed before the end: the classes that the Stop is to bear, if it names any.
+/// Parses a Disconnect-Request. The only change that it can carry is new Class attributes for the Stop
+/// record.
 pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
     let (mut change, mut repeated) = (Change::default(), Vec::new());
     let findings = findings(packet, context, |_, item| {
@@ -105,7 +106,7 @@ pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'
     }
 }
 
-/// Has `take` decide on each item that asks for a change.
+/// Calls `take` for each attribute that requests a change, and collects the outcomes.
 fn findings<'a>(
     packet: &Packet<'a>,
     context: Context<'_>,
@@ -132,7 +133,8 @@ fn findings<'a>(
     items.enumerate().map(finding).collect()
 }
 
-/// Unknown names are left to [`crate::Policies::complete_change`].
+/// Returns the NAK reason for the first rejected attribute. Unknown policy and filter names are checked later
+/// by [`crate::Policies::complete_change`].
 fn refusal(findings: &[Finding<'_>]) -> Option<Refusal> {
     findings.iter().find_map(|finding| {
         let cause = match finding.outcome {
@@ -302,7 +304,7 @@ mod tests {
         assert_eq!(many, Err(ErrorCause::InvalidAttributeValue));
     }
 
-    /// One attribute that can be changed and one that nobody knows: nothing is.
+    /// A request with one valid and one unknown attribute changes nothing.
     #[test]
     fn s_158_one_unknown_attribute_refuses_all() {
         let unknown = Err(ErrorCause::UnsupportedAttribute);
@@ -322,7 +324,7 @@ mod tests {
         let known = [&[0, 0, 0x37, 0x2a, 8, 6][..], &2_000_000_u32.to_be_bytes()].concat();
         let with = |tail: &[u8]| coa(|b| _ = b.octets(26, &[&known, tail].concat()));
         assert!(with(&[]).is_ok());
-        // Another attribute, and what is none: without a length, longer than there is room, without a value.
+        // An unknown sub-attribute, and malformed ones: no length, a length beyond the end, and no value.
         for tail in [&[77, 3, 1][..], &[77], &[77, 9, 1], &[77, 2]] {
             assert_eq!(with(tail), unknown, "{tail:?}");
         }

@@ -18,7 +18,7 @@ use crate::radius::reply::network::{NAS_PICKS, NO_IPV4, USER_PICKS};
 use crate::radius::request::NasIdentity;
 use crate::radius::{Packet, WrongValue};
 
-/// One thing that a session must have.
+/// One identification attribute that a session must match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Criterion {
     UserName(Vec<u8>),
@@ -28,7 +28,7 @@ enum Criterion {
     CalledNumber(Vec<u8>),
     CallingNumber(Vec<u8>),
     AcctSessionId(Vec<u8>),
-    /// There are no bundles here, so no session has one.
+    /// Never matches, because Multilink PPP is not supported.
     MultiSessionId,
     ChargeableUser(Vec<u8>),
     InterfaceId(Vec<u8>),
@@ -36,7 +36,7 @@ enum Criterion {
     DelegatedPrefix(Prefix),
 }
 
-/// The session that a request describes.
+/// The criteria by which a request identifies its sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted(Vec<Criterion>);
 
@@ -46,7 +46,7 @@ pub struct Wanted(Vec<Criterion>);
 pub struct Name(u32);
 
 impl Name {
-    /// `None` if nothing is said.
+    /// Hashes an attribute value. Returns `None` if the value is empty.
     fn new(kind: u8, value: &[u8]) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
         (kind, value).hash(&mut hasher);
@@ -66,7 +66,8 @@ impl Name {
     }
 }
 
-/// All names of a session. Its ids and its IPv4 address are none: they lead to it by themselves.
+/// Returns the hashes of all identifiers of a session. The L2TP IDs and the IPv4 address are omitted, because
+/// they can be looked up directly.
 pub fn names(row: &SessionRow) -> Vec<Name> {
     let ppp = row.ppp.as_ref();
     let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
@@ -87,12 +88,12 @@ pub fn names(row: &SessionRow) -> Vec<Name> {
     names.into_iter().flatten().collect()
 }
 
-/// The subscriber's, which IPV6CP has settled.
+/// Returns the subscriber's interface identifier, as negotiated by IPV6CP.
 fn interface_id(row: &SessionRow) -> Option<&[u8]> {
     Some(&row.ppp.as_ref()?.ipv6cp()?.peer)
 }
 
-/// Whether the attribute says whom a request means, and so changes nothing.
+/// Returns whether the attribute identifies a session or the NAS, rather than requesting a change.
 pub fn identifies(kind: u8) -> bool {
     is_of_session(kind) || is_of_nas(kind)
 }
@@ -122,7 +123,8 @@ fn is_of_nas(kind: u8) -> bool {
     )
 }
 
-/// Reads whom a request means. `addressed` is where it was sent to: a client may call us by that address too.
+/// Parses the identification attributes of a request. `addressed` is the request's destination address, which
+/// is also accepted as the NAS address.
 pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<Wanted, Refusal> {
     let malformed = |wrong: WrongValue| Refusal::new(ErrorCause::InvalidRequest, wrong.to_string());
     let mut criteria = Vec::new();
@@ -136,7 +138,8 @@ pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resu
             criteria.push(Criterion::read(&a).map_err(malformed)?);
         }
     }
-    // A request that repeats the Access-Accept may have one of the values that stand for a pool.
+    // A request that repeats the Access-Accept may contain a special Framed-IP-Address value, such as the one
+    // for pool assignment. These identify no session.
     criteria.retain(|criterion| !matches!(criterion, Criterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)));
     if criteria.is_empty() {
         let why = "the request has no attribute that identifies a session";
@@ -220,7 +223,7 @@ impl Criterion {
         }
     }
 
-    /// The name that a session must have to fit, if it has one for this.
+    /// Returns the hash that a matching session must have, if this kind of criterion is hashed.
     fn name(&self) -> Option<Name> {
         match self {
             Self::UserName(user) => Name::of_user(user),
@@ -236,13 +239,13 @@ impl Criterion {
     }
 }
 
-/// As far as an attribute could tell it to the server.
+/// Truncates a value to the maximum attribute length, as when it was sent to the server.
 fn clipped(octets: &[u8]) -> &[u8] {
     &octets[..octets.len().min(LONGEST_VALUE)]
 }
 
 impl Wanted {
-    /// The request itself, and the same request with the default realm added to its User-Name or removed from it.
+    /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.
     pub fn spellings(self, users: &SameUser) -> Vec<Self> {
         let mut other = self.clone();
         for criterion in &mut other.0 {
@@ -258,12 +261,12 @@ impl Wanted {
         both
     }
 
-    /// Whether all of it fits this session.
+    /// Returns whether the session matches all criteria.
     pub fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
         self.0.iter().all(|criterion| criterion.fits(tunnel, row))
     }
 
-    /// The only session that can be meant, where the request names its ids.
+    /// Returns the tunnel and session IDs, if the request contains them in NAS-Port or NAS-Port-Id.
     pub fn ids(&self) -> Option<SessionIds> {
         let (tunnel, session) = self.0.iter().find_map(|criterion| match criterion {
             Criterion::NasPort(port) => Some(((port >> 16) as u16, *port as u16)),
@@ -276,18 +279,18 @@ impl Wanted {
         TunnelId::new(tunnel).zip(SessionId::new(session))
     }
 
-    /// Names that the session must have.
+    /// Returns the identifier hashes that a matching session must have.
     pub fn names(&self) -> Vec<Name> {
         self.0.iter().filter_map(Criterion::name).collect()
     }
 
-    /// Whether it names the session by what no other one ever has.
+    /// Returns whether the request contains an Acct-Session-Id, which is never reused for another session.
     pub fn is_exact(&self) -> bool {
         let mut criteria = self.0.iter();
         criteria.any(|criterion| matches!(criterion, Criterion::AcctSessionId(_)))
     }
 
-    /// The address that the session must have, where the request names one.
+    /// Returns the request's Framed-IP-Address, if it has one.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.0.iter().find_map(|criterion| match criterion {
             Criterion::Address(address) => Some(*address),

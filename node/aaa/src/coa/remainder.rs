@@ -1,5 +1,5 @@
-//! A CoA-Request that sets the access list of one direction or address family leaves the session's other restrictions
-//! in force.
+//! Merges the access lists of a CoA-Request with the session's current ones. A request that covers only one
+//! direction or address family leaves the other restrictions in force.
 
 use super::answer::{ErrorCause, Refusal};
 use crate::Policies;
@@ -9,22 +9,24 @@ use crate::filters::Scope;
 use crate::lns::change::Change;
 use crate::lns::profile::Service;
 
-/// Bytes of all rules of a session, which must leave room for the rest of its row.
+/// Maximum total size of a session's rules in bytes. The limit leaves space for the rest of the session's
+/// row.
 const RULES_BYTES_MAX: usize = 12 * 1024;
 const PERMIT_ALL: &str = "permit both ip from any to any";
 const DENY_ALL: &str = "deny both ip from any to any";
 
-/// The traffic whose restrictions a request replaces. Empty if it replaces them for all traffic, or not at all.
+/// The directions and address families whose restrictions a request replaces. A list is empty if the request
+/// replaces all of those restrictions, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replaced {
-    /// That of the filters that it names.
+    /// Scopes of the filters that the request names.
     pub filters: Vec<Scope>,
-    /// That of the Cisco access lists whose entries it carries.
+    /// Scopes of the Cisco access list entries in the request.
     pub rules: Vec<Scope>,
 }
 
 impl Replaced {
-    /// Adds to a completed change what remains of the session's `current` filters and rules.
+    /// Adds those `current` filters and rules that the request does not replace to a completed `change`.
     pub fn keep_rest(
         &self,
         change: &mut Change,
@@ -50,7 +52,8 @@ impl Replaced {
         Ok(())
     }
 
-    /// The new lists decide on all of their own traffic, and end by permitting the rest. The old rules take the place of that last rule.
+    /// Appends the old rules that still apply. The new lists decide all traffic in their scope and end with a
+    /// permit-all rule, which the old rules replace.
     fn keep_rules(&self, rules: &mut Vec<String>, old: &[String]) {
         let Some(last) = old.last() else { return };
         rules.pop_if(|rule| rule == PERMIT_ALL);
@@ -59,7 +62,8 @@ impl Replaced {
                 .is_ok_and(|rule| scope_of(&rule).without(&self.rules).is_empty())
         };
         rules.extend(old.iter().filter(|text| !is_replaced(text)).cloned());
-        // What no rule matches gets the opposite of the last rule's action, and that rule may be gone now.
+        // Add an explicit default. Unmatched traffic gets the opposite of the last rule's action, and the old
+        // last rule may have been removed.
         let rest = match last.parse::<Rule>().map(|rule| rule.action) {
             _ if [PERMIT_ALL, DENY_ALL].contains(&last.as_str()) => last,
             Ok(Action::Deny) => PERMIT_ALL,
@@ -71,7 +75,7 @@ impl Replaced {
     }
 }
 
-/// The traffic that a rule can match, or more.
+/// Returns a scope that includes all traffic that the rule can match.
 fn scope_of(rule: &Rule) -> Scope {
     let direction = match rule.direction {
         Some(filter::Direction::In) => Direction::Up,

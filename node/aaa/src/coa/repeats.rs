@@ -1,5 +1,6 @@
-//! Attributes that cannot change an active session, but that a request may repeat. Billing systems send the whole plan
-//! in a CoA-Request, and copy a Disconnect-Request from an accounting record.
+//! Checks the attributes that a CoA or Disconnect request cannot change, but may repeat with their current
+//! values. Billing systems send the whole plan in a CoA-Request, and copy a Disconnect-Request from an
+//! accounting record.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -20,11 +21,12 @@ use crate::radius::{Packet, unsupported};
 const DIFFERENT: &str = "differs from what the session has, and cannot be changed in an active session";
 const NO_EFFECT: &str = "has no effect on this session, and the request changes nothing else";
 
-/// How an attribute relates to a session.
+/// The result of comparing an attribute with the session's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     Same,
-    /// It would have no effect at a login either. An ACK for it alone would claim a change.
+    /// The attribute would have no effect at login either. If the request changes nothing else, an ACK would
+    /// wrongly confirm a change.
     NoEffect,
     Different,
 }
@@ -37,7 +39,7 @@ struct Current<'c> {
     request: &'c Packet<'c>,
 }
 
-/// Whether [`check`] decides on this item.
+/// Returns whether this attribute may be repeated, subject to [`check`].
 pub fn is_repeatable(item: &Item<'_>) -> bool {
     match item.action {
         Action::Network(_)
@@ -49,7 +51,7 @@ pub fn is_repeatable(item: &Item<'_>) -> bool {
     }
 }
 
-/// Whether the item has the value that the accounting of every subscriber has.
+/// Returns whether the attribute has the constant value that every accounting record carries.
 pub fn is_constant(item: &Item<'_>) -> bool {
     let value = match (item.whole.vendor, item.whole.kind) {
         (None, attribute::NAS_PORT_TYPE) => NAS_PORT_TYPE_VIRTUAL,
@@ -60,8 +62,8 @@ pub fn is_constant(item: &Item<'_>) -> bool {
     item.value.u32() == Ok(value)
 }
 
-/// The first of the `repeated` items of a request that must be rejected for this session. `has_effect` says whether the
-/// request changes anything else, or ends the session.
+/// Returns the first of the `repeated` attributes that must be rejected for this session. `has_effect` is
+/// true if the request changes something else or ends the session.
 pub fn check<'a>(
     request: &Packet<'a>,
     repeated: &[Item<'a>],
@@ -129,7 +131,7 @@ impl Current<'_> {
                             .map_or(0, |identity| identity.termination_action),
                     ),
             ),
-            // Such as a volume of 0: no session has a volume.
+            // An unsupported attribute with a neutral value, such as a quota of 0. No session has a quota.
             Action::Unsupported(_) => Relation::Same,
             _ => Relation::NoEffect,
         }
@@ -157,7 +159,8 @@ impl Current<'_> {
         if overflow.take(config.pools.len()).any(|pool| self.is_in(pool)) {
             return Relation::Same;
         }
-        // A fixed address wins over a pool. An address from a pool merely identifies the session.
+        // A fixed address takes precedence over a pool name. A pool address in the request only identifies
+        // the session.
         let named = self
             .request
             .first(attribute::FRAMED_IP_ADDRESS)
@@ -245,7 +248,7 @@ impl Current<'_> {
                     .find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
                 match holder {
                     Some(pool) => name.as_ref() == Some(&pool.name),
-                    // A fixed prefix wins over a pool.
+                    // A fixed prefix takes precedence over a pool name.
                     None => self
                         .request
                         .attributes()

@@ -27,61 +27,62 @@ use crate::radius::authenticator::has_message_authenticator;
 use crate::radius::dictionary::{Code, attribute};
 use crate::radius::{Packet, verify_request};
 
-/// Requests that are remembered at once, some 300 octets each. Further ones are refused until the window of earlier ones is over: a change
-/// for all of 200,000 subscribers fits into one of five minutes.
+/// Maximum requests in the duplicate cache, at about 300 bytes each. Further requests are rejected until
+/// earlier ones expire. The limit allows one change for each of 200,000 subscribers within a five-minute
+/// window.
 pub const REMEMBERED_MAX: usize = 262_144;
 
-/// By how much a request may seem to be older than a session that it means: a second of Event-Timestamp, a step of table time, and what
-/// table time lags behind after a change of leader.
+/// How much older than its target session a request may appear. This covers the one-second resolution of
+/// Event-Timestamp, one step of table time, and the lag of table time after a leader change.
 const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Why a packet is dropped without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Dropped {
-    /// The source address is no client's.
+    /// The source address matches no configured client.
     #[error("the source address matches no [[coa_client]]")]
     UnknownClient,
-    /// It is no packet, or none that is expected here.
+    /// The packet is malformed or has an unexpected code.
     #[error("the packet is not a valid CoA-Request or Disconnect-Request")]
     Malformed,
     /// The Request Authenticator or the Message-Authenticator is wrong.
     #[error("the authenticator is wrong; check that both sides use the same secret")]
     Unverified,
-    /// It has no Message-Authenticator, which is required.
+    /// The required Message-Authenticator is missing.
     #[error("the request has no Message-Authenticator, which [coa] requires")]
     MessageAuthenticatorMissing,
-    /// It has no Event-Timestamp, or several, or one of a wrong length.
+    /// The Event-Timestamp is missing, duplicated or of the wrong length.
     #[error(
         "the request has no Event-Timestamp, which [coa] requires. In FreeRADIUS, add \"update \
          proxy-request {{ Event-Timestamp := \"%l\" }}\" to pre-proxy in the site originate-coa"
     )]
     TimestampMissing,
-    /// Its Event-Timestamp is too far from now.
+    /// The Event-Timestamp is too far from the current time.
     #[error("the Event-Timestamp is outside [coa] window: the request is a replay, or the clocks differ")]
     OutOfWindow,
-    /// The first copy has no answer yet; that one will do.
+    /// The packet duplicates a request that is still being processed.
     #[error("the same request is already in progress")]
     UnderWay,
 }
 
-/// What a packet comes to.
+/// What the caller must do with a received packet.
 #[derive(Debug)]
 pub enum Arrival {
-    /// Nothing.
+    /// Drop the packet without a reply.
     Drop(Dropped),
-    /// It was here before: the same answer.
+    /// The request is a duplicate. Send this cached reply.
     Again(Arc<[u8]>),
-    /// Too many are remembered: a NAK that is not.
+    /// The duplicate cache is full. Send this NAK, which is not cached.
     Full(Vec<u8>),
-    /// Work, whose outcome goes to [`Server::answer`].
+    /// Execute the request, and pass its outcome to [`Server::answer`].
     Work(Request),
 }
 
-/// A request that was verified.
+/// An authenticated CoA or Disconnect request.
 #[derive(Debug)]
 pub struct Request {
     key: Key,
-    /// Seconds since 1970; `None`: it does not say.
+    /// The Event-Timestamp in seconds since 1970, if the request has one.
     made_at: Option<u64>,
     octets: Vec<u8>,
     secret: Secret,
@@ -89,12 +90,14 @@ pub struct Request {
 }
 
 impl Request {
-    /// Notes that the session's owner is being told. From now on, the request can take effect at any time.
+    /// Records that the request is being sent to the session's owner. From now on, it can take effect at any
+    /// time.
     pub fn note_passed_on(&mut self) {
         self.was_passed_on = true;
     }
 
-    /// The reply to a request that cannot be carried out now; `None` if a NAK might be untrue.
+    /// Returns the reply to a request that cannot be executed now, or `None` if a NAK could be wrong because
+    /// the request may still take effect.
     pub fn reply_to_refusal(&self, cause: ErrorCause) -> Option<Result<(), ErrorCause>> {
         match cause {
             _ if !self.was_passed_on => Some(Err(cause)),
@@ -103,23 +106,25 @@ impl Request {
         }
     }
 
-    /// The packet.
+    /// Returns the parsed packet.
     pub fn packet(&self) -> Packet<'_> {
         Packet::parse(&self.octets).expect("it was verified")
     }
 
-    /// Whether a session is to be ended.
+    /// Returns whether this is a Disconnect-Request.
     pub fn is_disconnect(&self) -> bool {
         self.packet().code() == Code::DISCONNECT_REQUEST
     }
 
-    /// What tells it from all others, at every node; `None`: nothing does.
+    /// Returns a cluster-wide identifier of the request for replay detection, or `None` if the request has no
+    /// Event-Timestamp.
     pub fn mark(&self) -> Option<Mark> {
         let made_at = u32::try_from(self.made_at?).ok()?;
         Some(Mark::new(made_at, self.key.authenticator))
     }
 
-    /// Whether it was made before a session began that has lasted so long by table time: it cannot mean that one.
+    /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is in table
+    /// time.
     pub fn is_older_than(&self, session_age: Duration, unix_s: u64) -> bool {
         let age = self.made_at.map(|made_at| unix_s.saturating_sub(made_at));
         age.is_some_and(|age| Duration::from_secs(age) > session_age + AGE_TOLERANCE)
@@ -130,11 +135,11 @@ impl Request {
     }
 }
 
-/// Tells a packet from others.
+/// Identifies a request in the duplicate cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Key {
     address: IpAddr,
-    /// 0 if an Event-Timestamp tells when it was made.
+    /// The source port, or 0 if the request has an Event-Timestamp.
     port: u16,
     id: u8,
     authenticator: [u8; 16],
@@ -147,17 +152,17 @@ enum Progress {
     Answered(Arc<[u8]>),
 }
 
-/// See the module.
+/// Authenticates CoA and Disconnect requests, and caches their replies for duplicates.
 #[derive(Debug, Default)]
 pub struct Server {
     remembered: HashMap<Key, Progress>,
-    /// When which is forgotten, with a number that tells those of one moment apart.
+    /// Cache entries by expiry time. The counter distinguishes entries that expire at the same time.
     forget: BTreeMap<(Duration, u64), Key>,
     next: u64,
 }
 
 impl Server {
-    /// A datagram. `now` is monotonic, `unix_s` the time of day.
+    /// Handles a received datagram. `now` is monotonic time, and `unix_s` is wall-clock time.
     pub fn handle_input(
         &mut self,
         policy: &Policy,
@@ -194,14 +199,15 @@ impl Server {
         Arrival::Work(request)
     }
 
-    /// What became of a request, as its client is told, now and again. `None`: what must be copied does not fit into a packet.
+    /// Encodes the reply to a request, and caches it for duplicates. Returns `None` if the attributes that
+    /// must be echoed do not fit into a packet.
     pub fn answer(&mut self, request: &Request, outcome: Result<(), ErrorCause>) -> Option<Arc<[u8]>> {
         let answer: Arc<[u8]> = request.encode(outcome)?.into();
         self.note(request, Progress::Answered(answer.clone()));
         Some(answer)
     }
 
-    /// The outcome of a request is unknown, so its next copy is work again.
+    /// Records that the outcome of a request is unknown, so that a retransmission is executed again.
     pub fn leave_unanswered(&mut self, request: &Request) {
         let was_passed_on = request.was_passed_on;
         self.note(request, Progress::Unanswered { was_passed_on });
@@ -213,7 +219,7 @@ impl Server {
         }
     }
 
-    /// How many requests are remembered.
+    /// Returns the number of requests in the duplicate cache.
     pub fn remembered(&self) -> usize {
         self.remembered.len()
     }
@@ -225,7 +231,8 @@ impl Server {
     }
 }
 
-/// The request, and for how long it could be believed.
+/// Authenticates a request. Also returns how long it must stay cached, because a replay would pass the
+/// timestamp check.
 fn verified(
     policy: &Policy,
     unix_s: u64,
@@ -250,7 +257,7 @@ fn verified(
         Some(made_at) if made_at.abs_diff(unix_s) > policy.window.as_secs() => {
             return Err(Dropped::OutOfWindow);
         }
-        // A client whose clock is ahead is believed longer.
+        // A timestamp from a client whose clock is ahead stays within the window longer.
         Some(made_at) => policy.window + Duration::from_secs(made_at.saturating_sub(unix_s) + 1),
     };
     let key = Key {
@@ -269,7 +276,7 @@ fn verified(
     Ok((request, keep))
 }
 
-/// Seconds since 1970.
+/// Parses the Event-Timestamp, in seconds since 1970.
 fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, Dropped> {
     let mut all = packet.all(attribute::EVENT_TIMESTAMP);
     match (all.next(), all.next()) {
@@ -362,7 +369,7 @@ mod tests {
             ask(&plain, ([192, 0, 2, 1], 5).into(), &good),
             Some(Dropped::UnknownClient)
         );
-        // Another client's secret.
+        // This address belongs to a client with a different secret.
         assert_eq!(
             ask(&plain, ([10, 0, 0, 6], 5).into(), &good),
             Some(Dropped::Unverified)
@@ -397,12 +404,13 @@ mod tests {
         let signed = request(5, |b| _ = b.message_authenticator().u32(55, UNIX as u32));
         assert_eq!(ask(&strict, from(5), &signed), None);
         assert_eq!(ask(&plain, from(5), &good), None);
-        // As an IPv6 socket that takes IPv4 too would name it.
+        // An IPv4-mapped source address, as a dual-stack socket reports it.
         let mapped: SocketAddr = "[::ffff:10.0.0.5]:5".parse().expect("an address");
         assert_eq!(ask(&plain, mapped, &stamped(9, UNIX)), None);
     }
 
-    /// Ten minutes old: dropped. Within the window: carried out once, and answered alike as often as it comes.
+    /// A request outside the window is dropped. A request within it is executed once, and all duplicates get
+    /// the same reply.
     #[test]
     fn s_157_a_replay_changes_nothing() {
         let mut server = Server::default();
@@ -437,7 +445,7 @@ mod tests {
     fn remembered_for_as_long_as_it_could_be_believed() {
         let mut server = Server::default();
         let policy = policy();
-        // Its clock is ahead: believed for ten minutes.
+        // The client's clock is five minutes ahead, so the timestamp stays valid for ten minutes.
         let octets = stamped(1, UNIX + 300);
         let mut ask = |after: u64| {
             let after_s = Duration::from_secs(after);

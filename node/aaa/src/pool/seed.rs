@@ -1,4 +1,4 @@
-//! Initialises the address pools from the session table: the addresses that were released.
+//! Restores the hold-downs of released IPv4 addresses from the session table.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use super::Pools;
 use crate::names;
 
 impl Pools {
-    /// Notes which addresses were released, because the table refuses them to another user during the hold-down. Those in use
-    /// follow when the forwarding tables are built.
+    /// Loads the released addresses, which the table refuses to assign to another user during the hold-down.
+    /// Addresses in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (address, rests_ms, user) in table.released() {
             if let IpAddr::V4(address) = address {
@@ -23,7 +23,7 @@ impl Pools {
         }
     }
 
-    /// Until `end`, gives every address that was or will be released only to its last user.
+    /// Reserves every address that was or will be released for its previous user, at least until `end`.
     pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
         self.resting.not_before = end;
         self.seed(table, now);

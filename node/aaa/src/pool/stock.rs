@@ -10,18 +10,18 @@ use super::Seat;
 use crate::config::{PoolConfig, is_host, odd_end};
 use crate::pool_slices::{self, Part};
 
-/// See the module.
+/// The free addresses of one IPv4 pool.
 #[derive(Debug, Default)]
 pub(super) struct Stock {
     /// Sorted; they do not overlap.
     prefixes: Vec<Ipv4Net>,
     bins: Bins<u32>,
-    /// Those that end in .0 or .255, for when nothing else is left; `None` if nobody gets them.
+    /// Addresses that end in .0 or .255, which are used last. `None` if the pool skips them.
     odd: Option<Bins<u32>>,
 }
 
 impl Stock {
-    /// All addresses of these prefixes that subscribers may have, and nobody had.
+    /// Creates a free list with all assignable addresses of the pool.
     pub(super) fn new(config: &PoolConfig) -> Self {
         let mut this = Self {
             prefixes: config.prefixes.clone(),
@@ -57,21 +57,21 @@ impl Stock {
         }
     }
 
-    /// Somebody has the address, or is the only one who may.
+    /// Removes a never-assigned address that is now assigned or reserved.
     pub(super) fn take(&mut self, address: Ipv4Addr) {
         if let Some((part, bins)) = self.place(address) {
             bins.take(part, address.into());
         }
     }
 
-    /// Somebody had the address; it rests.
+    /// Adds a released address with its hold-down.
     pub(super) fn put(&mut self, rest: Rest, address: Ipv4Addr) {
         if let Some((part, bins)) = self.place(address) {
             bins.put(part, rest, address.into());
         }
     }
 
-    /// What was [`Self::put`] is somebody's again.
+    /// Removes an address that was added with [`Self::put`] and is now assigned again.
     pub(super) fn take_back(&mut self, rest: Rest, address: Ipv4Addr) {
         if let Some((part, bins)) = self.place(address) {
             bins.take_back(part, rest, address.into());
@@ -91,7 +91,7 @@ impl Stock {
         bins.any(|bins| bins.has_rested(now))
     }
 
-    /// `None` if nobody gets the address from here.
+    /// Returns the part and the free list for an address, or `None` if this pool never assigns it.
     fn place(&mut self, address: Ipv4Addr) -> Option<(Part, &mut Bins<u32>)> {
         let at = self
             .prefixes

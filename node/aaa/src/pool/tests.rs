@@ -62,12 +62,13 @@ fn key(session: u16) -> SessionIds {
     )
 }
 
-/// 10.0.0.0/29 without its ends and its gateway: .2 to .6.
+/// Creates a pool with five addresses, .2 to .6: 10.0.0.0/29 without its network, broadcast and gateway
+/// addresses.
 fn five() -> Pools {
     Pools::new(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[])
 }
 
-/// Of a node alone: all groups are its own.
+/// An allocation on a standalone node, which owns all groups.
 const SEAT: Seat<'_> = Seat {
     group: Group::new(1),
     is_own: &|_| true,
@@ -265,7 +266,7 @@ fn a_large_full_pool_costs_nothing_to_ask() {
     for index in 0..65_533 {
         pools.reserve(T(0), None, &user(index), SEAT).expect("free");
     }
-    // Were each look at all addresses, this would take minutes.
+    // This would take minutes if each attempt scanned all addresses.
     for index in 0..10_000 {
         assert!(pools.reserve(T(1), None, &user(index), SEAT).is_err());
     }
@@ -285,7 +286,7 @@ fn what_rested_before_a_restart_rests_after_it() {
     assert_eq!(reserve(&mut pools, 5, "ada").as_deref(), Ok("10.0.0.2"));
 }
 
-/// Picks for `count` users of a group, in order.
+/// Allocates addresses for `count` users of a group, and returns them in order.
 fn picks(pools: &mut Pools, group: Group, is_own: &dyn Fn(Group) -> bool, count: usize) -> Vec<Ipv4Addr> {
     let seat = Seat {
         group,
@@ -338,7 +339,7 @@ fn a_group_whose_slice_is_full_goes_on_in_its_nodes_others_and_then_elsewhere() 
         .map(|address| u32::from(*address) % 1024 / 4)
         .collect();
     assert_eq!(slices, [7, 7, 7, 7, 90, 90, 90, 90, 8, 8, 8]);
-    // The slice is another's, who begins at its other end.
+    // This slice belongs to another node, which allocates from its low end.
     assert_eq!(picked[8], address("100.64.0.35"));
     let theirs = picks(&mut pools, Group::new(8), &|group| group == Group::new(8), 1);
     assert_eq!(theirs, [address("100.64.0.32")]);
@@ -393,7 +394,7 @@ fn what_others_took_and_gave_back_is_followed() {
         is_own: &|group| group == Group::new(5),
         horizon: u64::MAX,
     };
-    // Slice 5 is .80 to .95; another member has put somebody on one of them.
+    // Slice 5 is .80 to .95. Another member has assigned one of these addresses.
     pools.confirm(address("100.64.0.81"), "theirs", key(1));
     let pick = |pools: &mut Pools, now, user: &str| pools.reserve(T(now), None, user, seat).expect("free");
     assert_eq!(pick(&mut pools, 0, "a"), address("100.64.0.80"));
@@ -418,7 +419,8 @@ fn what_others_took_and_gave_back_is_followed() {
 fn others_get_an_address_when_no_member_forwards_for_its_last_user() {
     const INDEX: u64 = 10;
     const WAIT: u64 = 600;
-    // Seconds since the release, the horizon, who asks, and whether he gets the only address there is.
+    // Each case has the seconds since the release, the horizon, the user, and whether that user gets the
+    // pool's only address.
     for (since, horizon, user, gets) in [
         (31, INDEX, "bob", false),
         (32, INDEX, "bob", true),
@@ -433,7 +435,7 @@ fn others_get_an_address_when_no_member_forwards_for_its_last_user() {
         let only = pools.reserve(T(0), None, "ada", SEAT).unwrap();
         pools.confirm(only, "ada", key(1));
         pools.release(T(100), INDEX, only, key(1));
-        // A redial that comes to nothing changes nothing.
+        // A cancelled reconnect does not affect the hold-down.
         assert_eq!(pools.reserve(T(100), None, "ada", SEAT), Ok(only));
         pools.cancel(only);
         let seat = Seat { horizon, ..SEAT };
@@ -484,7 +486,7 @@ fn a_fixed_address_rests_for_others_only_while_a_member_may_forward_for_its_last
     pools.cancel(at);
     assert_eq!(pools.reserve_fixed(T(11), at, claim("bob")), Ok(None));
     assert_eq!(pools.inherited_from(T(11), at, "bob"), Some("ada"));
-    // He hangs up before he opens: for the table it is still hers.
+    // Bob disconnects before the session opens, so the table still holds the address down for Ada.
     pools.cancel(at);
     assert_eq!(pools.reserve_fixed(T(12), at, claim("eve")), Ok(None));
     assert_eq!(pools.inherited_from(T(12), at, "eve"), Some("ada"));

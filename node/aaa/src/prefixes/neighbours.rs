@@ -13,15 +13,17 @@ use super::super::conflict::{Claim, Displaced};
 use super::super::resting::Last;
 use super::{Holder, PrefixError, Prefixes};
 
-/// After so many refusals by the table a session goes without its fixed prefix. The first one may be about another address of the row, or
-/// about a login at another node that this node has applied by now.
+/// After this many rejections by the table, a session continues without its fixed prefix. One retry is needed
+/// because the first rejection may concern another address in the row, or a login at another node that this
+/// node has since applied.
 const REFUSALS_MAX: usize = 2;
 
 impl Prefixes {
-    /// Why a login cannot have a prefix that is assigned to it by name.
+    /// Returns the conflict that prevents a login from getting its fixed prefix, if there is one.
     ///
-    /// Only a session with exactly this prefix can be replaced. Prefixes of different lengths that overlap are an error in the customer
-    /// database, and one mistyped /32 must not disconnect everyone inside it.
+    /// Only a session with exactly this prefix can be replaced. Overlapping prefixes of different lengths are
+    /// an error in the customer database, and one mistyped /32 must not disconnect every subscriber inside
+    /// it.
     pub(super) fn obstacle(
         &self,
         now: Duration,
@@ -38,7 +40,8 @@ impl Prefixes {
             None => claim.may_replace(&self.users, &holder.user),
         };
         let in_the_way = |(net, holder): &(&Ipv6Net, &Holder)| {
-            // What the session itself has in the table would rest when it lets go of it, and block a prefix of another length.
+            // Even the session's own prefix blocks a prefix of another length once it is in the table,
+            // because releasing it starts a hold-down.
             let yields = match holder.session == claim.session {
                 true => **net == prefix || holder.reserved.is_some(),
                 false => **net == prefix && is_replaced(holder),
@@ -59,13 +62,15 @@ impl Prefixes {
         Some(PrefixError::Resting { prefix, user })
     }
 
-    /// The other name under which a prefix that is reserved for `user` still rests in the table, if any.
+    /// Returns the name under which the table still holds down a prefix that is reserved for `user`, if it is
+    /// a different name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
         let last = self.resting.all().get(&prefix)?;
         (last.still_rests(now) && last.user != user).then_some(last.user.as_str())
     }
 
-    /// A network of another length than its own that keeps a prefix of a pool from being given out.
+    /// Returns an assigned or held-down network of a different length that overlaps `prefix`, and so prevents
+    /// its allocation.
     pub(super) fn blocks(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
         let other = |net: &Ipv6Net| net.prefix_len() != prefix.prefix_len();
         let held = overlapping(&self.held, prefix).map(|(net, _)| *net);
@@ -73,7 +78,8 @@ impl Prefixes {
         held.chain(resting.map(|(net, _)| *net)).find(other)
     }
 
-    /// The table knows such a prefix by the larger one alone.
+    /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the
+    /// larger one.
     fn is_within_another_of_its_own(&self, net: Ipv6Net, holder: &Holder) -> bool {
         let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
         pair.into_iter()
@@ -82,7 +88,7 @@ impl Prefixes {
     }
 }
 
-/// Those that have addresses in common with `net`: around it, itself, within it.
+/// Returns the entries that overlap `net`: its supernets, the network itself and its subnets.
 fn overlapping<V>(map: &BTreeMap<Ipv6Net, V>, net: Ipv6Net) -> impl Iterator<Item = (&Ipv6Net, &V)> {
     let (mut around, mut end) = (Vec::new(), Bound::Excluded(net.trunc()));
     // The wider networks sort before `net`. A lookup for each length would cost more than the rest of a login.
@@ -91,7 +97,8 @@ fn overlapping<V>(map: &BTreeMap<Ipv6Net, V>, net: Ipv6Net) -> impl Iterator<Ite
             around.push((before, value));
             Bound::Excluded(*before)
         } else {
-            // A network that sorts even earlier and contains `net` contains this one too.
+            // Skip ahead to the common prefix: any earlier network that contains `net` also contains
+            // `before`.
             let common = (before.addr().to_bits() ^ net.addr().to_bits()).leading_zeros();
             Bound::Included(Ipv6Net::new_assert(net.addr(), common as u8).trunc())
         };

@@ -1,4 +1,4 @@
-//! Initialises the prefix pools from the session table: the prefixes that were released.
+//! Restores the hold-downs of released IPv6 prefixes from the session table.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Pair, Prefixes, Released, Use};
 use crate::lns::ipv6::net;
 use crate::names;
 
-/// What a row says that its session has.
+/// Returns the link prefix and the delegated prefix in a session's row.
 pub fn of_row(row: &SessionRow) -> Pair {
     let Some(ppp) = &row.ppp else {
         return Pair::default();
@@ -18,14 +18,14 @@ pub fn of_row(row: &SessionRow) -> Pair {
 }
 
 impl Prefixes {
-    /// Until `end`, gives every prefix that was or will be released only to its last user.
+    /// Reserves every prefix that was or will be released for its previous user, at least until `end`.
     pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
         self.resting.not_before = end;
         self.seed(table, now);
     }
 
-    /// Notes which prefixes were released, because the table refuses them to another user during the hold-down. Those in use
-    /// follow when the forwarding tables are built.
+    /// Loads the released prefixes, which the table refuses to assign to another user during the hold-down.
+    /// Prefixes in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (prefix, rests_ms, user) in table.released_prefixes() {
             let Some(prefix) = net(Some(&prefix)) else {

@@ -9,19 +9,19 @@ use super::super::bins::{Bins, Rest};
 use super::super::pool::Seat;
 use crate::pool_slices::{self, Part};
 
-/// See the module.
+/// The free link prefixes or delegated prefixes of one pool.
 #[derive(Debug)]
 pub(super) struct Stock {
     /// Sorted; they do not overlap.
     prefixes: Vec<Ipv6Net>,
-    /// Of what is given out.
+    /// Length of the assigned prefixes.
     length: u8,
-    /// By number: the bits that count of the address.
+    /// Each prefix is stored as the integer formed by its first `length` bits.
     bins: Bins<u128>,
 }
 
 impl Stock {
-    /// All of them, and nobody had any.
+    /// Creates a free list with all subnets of this `length`.
     pub(super) fn new(prefixes: &[Ipv6Net], length: u8) -> Self {
         let mut this = Self {
             prefixes: prefixes.to_vec(),
@@ -39,28 +39,29 @@ impl Stock {
         this
     }
 
-    /// Somebody has it, or is the only one who may.
+    /// Removes a never-assigned prefix that is now assigned or reserved.
     pub(super) fn take(&mut self, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
             self.bins.take(part, self.number(prefix.network()));
         }
     }
 
-    /// Somebody had it; it rests.
+    /// Adds a released prefix with its hold-down.
     pub(super) fn put(&mut self, rest: Rest, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
             self.bins.put(part, rest, self.number(prefix.network()));
         }
     }
 
-    /// What was [`Self::put`] is somebody's again.
+    /// Removes a prefix that was added with [`Self::put`] and is now assigned again.
     pub(super) fn take_back(&mut self, rest: Rest, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
             self.bins.take_back(part, rest, self.number(prefix.network()));
         }
     }
 
-    /// See [`Bins::pick`]. `blocked` gives a network that somebody has, larger or smaller, which shares addresses with a prefix.
+    /// Selects a free prefix; see [`Bins::pick`]. `blocked` returns a larger or smaller unavailable network
+    /// that overlaps a candidate.
     pub(super) fn pick(
         &self,
         now: Duration,

@@ -80,7 +80,7 @@ fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> Claim<'_
 }
 
 impl Prefixes {
-    /// Either kind of assignment, under the default policy.
+    /// Reserves a dynamic or fixed prefix, with the default conflict policy.
     fn assign(
         &mut self,
         now: Duration,
@@ -100,7 +100,7 @@ impl Prefixes {
     }
 }
 
-/// A link prefix for a session of group 1.
+/// Allocates a link prefix for a session of group 1.
 fn link(prefixes: &mut Prefixes, now: u64, session: u16, user: &str) -> Ipv6Net {
     let assigned = prefixes.assign(T(now), key(session), user, Use::Link, &ANY, seat(Group::new(1)));
     assigned.expect("one is free").expect("there is a pool")
@@ -143,7 +143,7 @@ fn a_session_that_asks_again_has_the_same() {
     assert_eq!(link(&mut prefixes, 1, 1, "ada"), first);
     prefixes.settle(T(2), 5, key(1), "ada", NONE, [Some(first), None]);
     assert_eq!(link(&mut prefixes, 3, 1, "ada"), first);
-    // Another user in the same session, who authenticates anew.
+    // The same session reauthenticates as another user.
     let other = link(&mut prefixes, 4, 1, "bob");
     assert_ne!(other, first);
     prefixes.settle(T(5), 6, key(1), "bob", [Some(first), None], [Some(other), None]);
@@ -226,10 +226,10 @@ fn what_was_reserved_and_came_to_nothing_is_free() {
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.abandon(key(1));
     assert_eq!(link(&mut prefixes, 0, 2, "bob"), only);
-    // And in time by itself, should nobody say so.
+    // A reservation that is never cancelled expires.
     let late = RESERVATION_LIFE.as_secs();
     assert_eq!(link(&mut prefixes, late, 3, "eve"), only);
-    // What is in use stays.
+    // A prefix in use is not freed.
     prefixes.settle(T(late), 1, key(3), "eve", NONE, [Some(only), None]);
     prefixes.abandon(key(3));
     assert_eq!(prefixes.user_of(only), Some(key(3)));
@@ -279,7 +279,7 @@ fn a_fixed_prefix_is_its_users_alone_and_a_redial_takes_it_from_the_stale_sessio
     prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
     let again = prefixes.assign(T(2), key(5), "ada", Use::Delegated, &wish, seat(Group::new(1)));
     assert_eq!((again, prefixes.user_of(fixed)), (Ok(Some(fixed)), Some(key(3))));
-    // The table moves it, and the end of the stale session changes nothing.
+    // The table moves the prefix to the new session, and the end of the stale session does not free it.
     prefixes.settle(T(3), 2, key(5), "ada", NONE, [None, Some(fixed)]);
     prefixes.settle(T(3), 2, key(3), "", [None, Some(fixed)], NONE);
     assert_eq!(prefixes.user_of(fixed), Some(key(5)));
@@ -330,7 +330,7 @@ fn a_part_of_what_another_has_cannot_be_had() {
         Ok(()),
         "he dials again"
     );
-    // The table has the larger one alone, and gives it back as it was.
+    // The table holds down only the larger prefix, and reassigns it only with the same length.
     prefixes.settle(T(2), 2, key(1), "", his, NONE);
     for (wish, user) in [("2001:db8:5:1::/64", "ada"), ("2001:db8::/40", "eve")] {
         let outcome = fixed(&mut prefixes, 3, 4, user, wish);
@@ -351,7 +351,7 @@ fn a_part_of_what_another_has_cannot_be_had() {
 #[test]
 fn pools_pass_over_what_lies_within_a_prefix_that_was_given_by_name() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
-    // Half of the pool, and a part of one of its prefixes.
+    // Fixed prefixes cover half of the pool, and a part of another /64.
     prefixes.settle(
         T(0),
         1,

@@ -6,16 +6,16 @@ use holdfast_cluster::records::LineAttribute;
 use super::attributes::Builder;
 use super::dictionary::vendor::ADSL_FORUM;
 
-/// Access-Loop-Encapsulation, and that the session is interworked.
+/// Attribute numbers of Access-Loop-Encapsulation and IWF-Session.
 const ENCAPSULATION: u32 = 144;
 const INTERWORKED: u32 = 254;
 
-/// Appends them.
+/// Appends the RADIUS attributes for a session's access line AVPs.
 pub fn attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
     for LineAttribute { number, value } in line {
         let Ok(kind) = u8::try_from(*number) else { continue };
         match (*number, &value[..]) {
-            // bit/s in 64 bits there, in 32 here: a faster line is as fast as can be said.
+            // Rates in bit/s have 64 bits in L2TP but 32 in RADIUS, so higher rates saturate.
             (129..=138, rate) => {
                 let Some(rate) = rate.first_chunk().map(|octets| u64::from_be_bytes(*octets)) else {
                     continue;
@@ -23,7 +23,7 @@ pub fn attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a L
                 let rate = u32::try_from(rate).unwrap_or(u32::MAX);
                 packet.vendor(ADSL_FORUM, kind, &rate.to_be_bytes());
             }
-            // AAL5 is 0 there and 1 here, Ethernet 1 and 2.
+            // The data link codes for AAL5 and Ethernet are 0 and 1 in L2TP, but 1 and 2 in RADIUS.
             (ENCAPSULATION, [data_link, rest @ ..]) => {
                 let value = [&[data_link.saturating_add(1)], rest].concat();
                 packet.vendor(ADSL_FORUM, kind, &value);
@@ -72,7 +72,7 @@ mod tests {
             (144, &[2, 2, 0]),
         ];
         assert_eq!(sent, expected.map(|(kind, value)| (kind, value.to_vec())));
-        // Without a value, which no other attribute is.
+        // IWF-Session is the only attribute without a value, so search the raw bytes for it.
         let interworked = octets
             .windows(6)
             .filter(|octets| **octets == [0, 0, 0x0d, 0xe9, 254, 2]);

@@ -33,7 +33,7 @@ const ICMPV6_TYPES: &[(&str, u8)] = &[
     ("echo-request", 128), ("echo-reply", 129), ("router-solicitation", 133), ("router-advertisement", 134), ("nd-ns", 135),
     ("nd-na", 136), ("redirect", 137),
 ];
-/// Cisco's names of protocols, where a rule has another name or none.
+/// Maps Cisco's protocol names to the names or numbers that filter rules use, where they differ.
 #[rustfmt::skip]
 const PROTOCOLS: &[(&str, &str)] = &[("ipv4", "ip"), ("ipinip", "4"), ("ahp", "ah"), ("eigrp", "88"), ("ospf", "89"), ("pim", "103")];
 
@@ -54,7 +54,7 @@ pub struct Entry {
 struct End {
     /// `None` for any address.
     net: Option<IpNet>,
-    /// As a rule lists them; empty for any port.
+    /// The ports in filter rule syntax. Empty for any port.
     ports: String,
 }
 
@@ -69,7 +69,7 @@ pub fn is_entry(text: &str) -> bool {
 }
 
 impl Entry {
-    /// The entry that ends every Cisco access list without being written.
+    /// Returns the implicit deny at the end of every Cisco access list.
     pub fn deny_all() -> Self {
         Self {
             permits: false,
@@ -110,7 +110,8 @@ impl Entry {
         }
     }
 
-    /// The entry as a rule. With `only`, `any` stands for the addresses of that family; without, for those of both.
+    /// Formats the entry as a filter rule. `any` matches only the family `only` if that is set, and both
+    /// families otherwise.
     pub fn rule(&self, direction: Direction, only: Option<Family>) -> String {
         let end = |end: &End| match (end.net, only) {
             (Some(net), _) => format!("{net}{}", end.ports),
@@ -151,7 +152,8 @@ fn end(words: &mut Words<'_>) -> Parsed<End> {
     })
 }
 
-/// `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD`. A standard list may leave the wildcard out.
+/// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD`. A standard list may omit the
+/// wildcard.
 fn network(words: &mut Words<'_>, is_standard: bool) -> Parsed<Option<IpNet>> {
     let net: IpNet = match words.next().ok_or(WRONG)? {
         "any" => return Ok(None),
@@ -176,7 +178,7 @@ fn network(words: &mut Words<'_>, is_standard: bool) -> Parsed<Option<IpNet>> {
     Ok(Some(net.trunc()))
 }
 
-/// `eq PORT...`, `neq PORT`, `lt PORT`, `gt PORT` or `range PORT PORT`, if one of them follows.
+/// Parses an optional `eq PORT...`, `neq PORT`, `lt PORT`, `gt PORT` or `range PORT PORT`.
 fn ports(words: &mut Words<'_>) -> Parsed<String> {
     let Some(operator) = words.next_if(|word| ["eq", "neq", "lt", "gt", "range"].contains(word)) else {
         return Ok(String::new());
@@ -215,7 +217,7 @@ fn options(mut words: Words<'_>, protocol: &str) -> Parsed<String> {
         options += match word {
             "established" => " established",
             "fragments" => " frag",
-            // Logging decides nothing; the filter's counters show what it denies.
+            // Logging does not affect matching, so it is ignored. The filter's counters show denied packets.
             "log" | "log-input" => "",
             _ => return Err(OPTION),
         };

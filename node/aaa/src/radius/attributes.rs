@@ -9,24 +9,24 @@ use super::dictionary::{Code, attribute};
 use super::error::{TooLong, WrongValue};
 use super::packet::{ATTRIBUTE_HEADER, HEADER, LONGEST};
 
-/// The longest value, octets.
+/// Maximum length of an attribute value in octets.
 pub const LONGEST_VALUE: usize = 253;
-/// The highest octet that is a tag (RFC 2868 §3.1).
+/// The highest valid tag value (RFC 2868 §3.1).
 const LAST_TAG: u8 = 0x1f;
 
-/// One attribute, or one of a vendor's inside a Vendor-Specific one.
+/// A standard attribute, or a sub-attribute of Vendor-Specific.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attribute<'a> {
-    /// `None` for the standard's own.
+    /// The vendor ID, or `None` for a standard attribute.
     pub vendor: Option<u32>,
-    /// Its number.
+    /// The attribute type.
     pub kind: u8,
-    /// Not empty, except in what [`super::Packet::with_empty`] yields.
+    /// The value. It is empty only in attributes from [`super::Packet::with_empty`].
     pub value: &'a [u8],
 }
 
 impl<'a> Attribute<'a> {
-    /// One of the standard's own.
+    /// Creates a standard attribute.
     pub fn new(kind: u8, value: &'a [u8]) -> Self {
         Self {
             vendor: None,
@@ -35,23 +35,24 @@ impl<'a> Attribute<'a> {
         }
     }
 
-    /// Four octets.
+    /// Parses the value as a 32-bit integer.
     pub fn u32(&self) -> Result<u32, WrongValue> {
         self.fixed("must be 4 octets long").map(u32::from_be_bytes)
     }
 
-    /// An IPv4 address.
+    /// Parses the value as an IPv4 address.
     pub fn ipv4(&self) -> Result<Ipv4Addr, WrongValue> {
         self.fixed::<4>("must be an IPv4 address").map(Ipv4Addr::from)
     }
 
-    /// An IPv6 address.
+    /// Parses the value as an IPv6 address.
     pub fn ipv6(&self) -> Result<Ipv6Addr, WrongValue> {
         self.fixed::<16>("must be an IPv6 address").map(Ipv6Addr::from)
     }
 
-    /// A prefix (RFC 3162 §2.3): a reserved octet, the length in bits, and as many octets as it needs. Bits beyond the length, which are to be
-    /// zero, are cut off: databases hold the address of a host.
+    /// Parses the value as an IPv6 prefix (RFC 3162 §2.3): a reserved octet, the length in bits, and the
+    /// prefix octets. Host bits should be zero, but are cleared rather than rejected, because some databases
+    /// store a host address.
     pub fn prefix(&self) -> Result<Ipv6Net, WrongValue> {
         let wrong = self.wrong("must be an IPv6 prefix");
         let (&[_, bits], octets) = self.value.split_first_chunk::<2>().ok_or(wrong)?;
@@ -62,7 +63,8 @@ impl<'a> Attribute<'a> {
         Ok(net.trunc())
     }
 
-    /// Text: UTF-8 without control characters but tabs. Zeros and white space at the end, which servers and databases append, are cut off.
+    /// Parses the value as UTF-8 text without control characters other than tabs. Trims the trailing NULs and
+    /// white space that some servers and databases append.
     pub fn text(&self) -> Result<&'a str, WrongValue> {
         let is_text = |octet: &u8| *octet != 0 && !octet.is_ascii_whitespace();
         let end = self.value.iter().rposition(is_text).map_or(0, |at| at + 1);
@@ -72,13 +74,13 @@ impl<'a> Attribute<'a> {
             .ok_or(self.wrong("must be text"))
     }
 
-    /// A number behind a tag (RFC 2868 §3.1): the tag, 0 for none, and three octets.
+    /// Parses a tagged 24-bit integer (RFC 2868 §3.1). Tag 0 means untagged.
     pub fn tagged_u24(&self) -> Result<(u8, u32), WrongValue> {
         let [tag, a, b, c] = self.fixed("must be a tag and 3 octets")?;
         Ok((tag, u32::from_be_bytes([0, a, b, c])))
     }
 
-    /// Octets that may follow a tag; 0 without one.
+    /// Splits the value into its optional tag (0 if absent) and the remaining octets.
     pub fn tagged_octets(&self) -> (u8, &'a [u8]) {
         match self.value {
             [tag @ 0..=LAST_TAG, rest @ ..] => (*tag, rest),
@@ -86,8 +88,8 @@ impl<'a> Attribute<'a> {
         }
     }
 
-    /// The vendor's attributes inside a Vendor-Specific one (RFC 2865 §5.26). What is not in the usual form of type, length and value
-    /// ends them: vendors may use other forms.
+    /// Iterates over the sub-attributes of a Vendor-Specific attribute (RFC 2865 §5.26). Stops at data that
+    /// is not in type-length-value format, because vendors may use other formats.
     pub fn of_vendor(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
         let inside =
             Some(self.value).filter(|_| self.vendor.is_none() && self.kind == attribute::VENDOR_SPECIFIC);
@@ -109,7 +111,7 @@ impl<'a> Attribute<'a> {
         std::iter::from_fn(next).filter(|attribute| !attribute.value.is_empty())
     }
 
-    /// The error of a value that is not what it should be.
+    /// Builds the error for an invalid value of this attribute.
     pub fn wrong(&self, expected: &'static str) -> WrongValue {
         WrongValue {
             vendor: self.vendor,
@@ -123,16 +125,17 @@ impl<'a> Attribute<'a> {
     }
 }
 
-/// Writes a packet. An attribute that does not fit is remembered, and the finish refuses; empty values are left out (RFC 2865 §5).
+/// Builds a RADIUS packet. If an attribute does not fit, the `finish_*` methods return an error. Empty values
+/// are omitted (RFC 2865 §5).
 #[derive(Clone)]
 pub struct Builder {
     octets: Vec<u8>,
-    /// Where the value of Message-Authenticator lies.
+    /// Offset of the Message-Authenticator value.
     message_authenticator: Option<usize>,
     too_long: Option<TooLong>,
 }
 
-/// Shows no attribute: there are passwords among them.
+/// Omits the attributes, which may contain passwords.
 impl std::fmt::Debug for Builder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Builder({} octets)", self.octets.len())
@@ -140,7 +143,7 @@ impl std::fmt::Debug for Builder {
 }
 
 impl Builder {
-    /// Without attributes yet.
+    /// Starts a packet without attributes.
     pub fn new(code: Code, id: u8) -> Self {
         let mut octets = Vec::with_capacity(256);
         octets.extend([code.0, id]);
@@ -152,18 +155,18 @@ impl Builder {
         }
     }
 
-    /// The same attributes in another packet.
+    /// Changes the packet's Identifier.
     pub fn set_id(&mut self, id: u8) -> &mut Self {
         self.octets[1] = id;
         self
     }
 
-    /// What it will be.
+    /// Returns the packet's code.
     pub fn code(&self) -> Code {
         Code(self.octets[0])
     }
 
-    /// Whether all that was written so far fits.
+    /// Returns an error if any attribute appended so far did not fit.
     pub fn fits(&self) -> Result<(), TooLong> {
         self.too_long.map_or(Ok(()), Err)
     }
@@ -173,27 +176,27 @@ impl Builder {
         self.octets == other.octets
     }
 
-    /// A number.
+    /// Appends a 32-bit integer attribute.
     pub fn u32(&mut self, kind: u8, value: u32) -> &mut Self {
         self.octets(kind, &value.to_be_bytes())
     }
 
-    /// Text.
+    /// Appends a text attribute.
     pub fn text(&mut self, kind: u8, value: &str) -> &mut Self {
         self.octets(kind, value.as_bytes())
     }
 
-    /// An IPv4 address.
+    /// Appends an IPv4 address attribute.
     pub fn ipv4(&mut self, kind: u8, value: Ipv4Addr) -> &mut Self {
         self.octets(kind, &value.octets())
     }
 
-    /// An IPv6 address.
+    /// Appends an IPv6 address attribute.
     pub fn ipv6(&mut self, kind: u8, value: Ipv6Addr) -> &mut Self {
         self.octets(kind, &value.octets())
     }
 
-    /// A prefix: as many octets as its length needs.
+    /// Appends an IPv6 prefix attribute, with only as many octets as the prefix length needs.
     pub fn prefix(&mut self, kind: u8, value: Ipv6Net) -> &mut Self {
         let bits = value.prefix_len();
         let octets = value.trunc().addr().octets();
@@ -202,13 +205,14 @@ impl Builder {
         self.octets(kind, &written)
     }
 
-    /// A number of three octets behind a tag.
+    /// Appends a tagged 24-bit integer attribute.
     pub fn tagged_u24(&mut self, kind: u8, tag: u8, value: u32) -> &mut Self {
         let [_, a, b, c] = value.to_be_bytes();
         self.octets(kind, &[tag, a, b, c])
     }
 
-    /// Octets behind a tag, which is left out if it is 0 and the octets do not look like one.
+    /// Appends a tagged string attribute. Tag 0 is omitted, unless the first octet of the value looks like a
+    /// tag.
     pub fn tagged_octets(&mut self, kind: u8, tag: u8, value: &[u8]) -> &mut Self {
         match value.first() {
             None => self,
@@ -217,7 +221,7 @@ impl Builder {
         }
     }
 
-    /// One attribute of a vendor in a Vendor-Specific one.
+    /// Appends a Vendor-Specific attribute with one sub-attribute.
     pub fn vendor(&mut self, vendor: u32, kind: u8, value: &[u8]) -> &mut Self {
         let Ok(length) = u8::try_from(value.len() + ATTRIBUTE_HEADER) else {
             self.too_long.get_or_insert(TooLong(attribute::VENDOR_SPECIFIC));
@@ -227,12 +231,12 @@ impl Builder {
         self.octets(attribute::VENDOR_SPECIFIC, &written)
     }
 
-    /// As much of a value as fits into an attribute: for what comes from elsewhere and may be longer.
+    /// Appends an attribute, truncated to the maximum length. Use this for externally supplied values.
     pub fn clipped(&mut self, kind: u8, value: &[u8]) -> &mut Self {
         self.octets(kind, &value[..value.len().min(LONGEST_VALUE)])
     }
 
-    /// Any value.
+    /// Appends an attribute with a raw value.
     pub fn octets(&mut self, kind: u8, value: &[u8]) -> &mut Self {
         let fits =
             value.len() <= LONGEST_VALUE && self.octets.len() + ATTRIBUTE_HEADER + value.len() <= LONGEST;
@@ -249,7 +253,8 @@ impl Builder {
         self
     }
 
-    /// Room for Message-Authenticator here; the finish computes it. The first place is the best (CVE-2024-3596).
+    /// Reserves space for Message-Authenticator, which is computed when the packet is finished. It should be
+    /// the first attribute (CVE-2024-3596).
     pub fn message_authenticator(&mut self) -> &mut Self {
         if self.message_authenticator.is_none() {
             self.message_authenticator = Some(self.octets.len() + ATTRIBUTE_HEADER);
@@ -258,8 +263,8 @@ impl Builder {
         self
     }
 
-    /// An Access-Request or a Status-Server packet with its random authenticator, and always with Message-Authenticator: last unless it was
-    /// given a place.
+    /// Finishes an Access-Request or Status-Server packet with a random authenticator. Appends
+    /// Message-Authenticator, unless space was already reserved for it.
     pub fn finish_access(
         &mut self,
         secret: &[u8],
@@ -271,12 +276,13 @@ impl Builder {
         Ok(octets)
     }
 
-    /// A request that is signed itself: accounting, CoA, Disconnect (RFC 2866 §3, RFC 5176 §2.3).
+    /// Finishes an accounting, CoA or Disconnect request, whose authenticator is a signature (RFC 2866 §3,
+    /// RFC 5176 §2.3).
     pub fn finish_request(&mut self, secret: &[u8]) -> Result<Vec<u8>, TooLong> {
         self.finish_signed(secret, [0; 16])
     }
 
-    /// A reply to the request with this authenticator.
+    /// Finishes a reply to the request with this authenticator.
     pub fn finish_reply(
         &mut self,
         secret: &[u8],
@@ -292,7 +298,7 @@ impl Builder {
         Ok(octets)
     }
 
-    /// The octets with length and Message-Authenticator.
+    /// Fills in the length and Message-Authenticator, and returns the packet.
     fn sealed(&mut self, secret: &[u8], authenticator: [u8; 16]) -> Result<Vec<u8>, TooLong> {
         if let Some(too_long) = self.too_long {
             return Err(too_long);

@@ -16,11 +16,12 @@ use super::packet::{HEADER, Packet};
 
 /// Octets of a digest, of an authenticator and of a block of a hidden value.
 const BLOCK: usize = 16;
-/// The longest User-Password, octets (RFC 2865 §5.2).
+/// Maximum length of a User-Password in octets (RFC 2865 §5.2).
 pub const LONGEST_PASSWORD: usize = 128;
 
-/// MD5 over the packet with `authenticator` in its field, and the secret: the Response Authenticator with the request's, the Request
-/// Authenticator of signed requests with zeros.
+/// Computes MD5 over the packet and the secret, with `authenticator` in the Authenticator field. Pass the
+/// request's authenticator to get a Response Authenticator, or zeros to get the Request Authenticator of a
+/// signed request.
 pub fn signature(packet: &[u8], authenticator: &[u8; 16], secret: &[u8]) -> [u8; BLOCK] {
     Md5::new()
         .chain_update(&packet[..4])
@@ -31,7 +32,8 @@ pub fn signature(packet: &[u8], authenticator: &[u8; 16], secret: &[u8]) -> [u8;
         .into()
 }
 
-/// HMAC-MD5 over the packet with `authenticator` in its field and zeros at `at`, where the value of Message-Authenticator lies.
+/// Computes HMAC-MD5 over the packet, with `authenticator` in the Authenticator field and zeros in the
+/// Message-Authenticator value at offset `at`.
 pub fn message_authenticator(
     packet: &[u8],
     at: usize,
@@ -47,8 +49,9 @@ pub fn message_authenticator(
     hmac.finalize().into_bytes().into()
 }
 
-/// Parses a request of a peer and checks that he knows the secret: by its authenticator where it is signed, by Message-Authenticator
-/// where it is there. An Access-Request without one proves nothing, and a Status-Server packet must have one.
+/// Parses a request and checks that its sender has the shared secret. Verifies the authenticator of a signed
+/// request, and Message-Authenticator if present. Status-Server requires Message-Authenticator. An
+/// Access-Request without it is accepted, but is not authenticated.
 pub fn verify_request<'a>(octets: &'a [u8], secret: &[u8]) -> Result<Packet<'a>, Unverified> {
     let packet = Packet::parse(octets)?;
     let signed = match packet.code() {
@@ -67,10 +70,10 @@ pub fn verify_request<'a>(octets: &'a [u8], secret: &[u8]) -> Result<Packet<'a>,
     Ok(packet)
 }
 
-/// Parses a reply to our request with `request_authenticator` and checks who sent it.
+/// Parses and authenticates a reply to the request with `request_authenticator`.
 ///
-/// A Message-Authenticator that is there must be right; `require_message_authenticator` asks that it be there. A reply with
-/// Proxy-State is a forgery, for we send none.
+/// Message-Authenticator must be valid if present, and must be present if `require_message_authenticator` is
+/// set. A reply with Proxy-State is rejected as forged, because Holdfast never sends that attribute.
 pub fn verify_reply<'a>(
     octets: &'a [u8],
     secret: &[u8],
@@ -89,7 +92,7 @@ pub fn verify_reply<'a>(
     Ok(packet)
 }
 
-/// Whether the packet carries a Message-Authenticator; nothing is said of its worth.
+/// Returns whether the packet has a Message-Authenticator, without verifying it.
 pub fn has_message_authenticator(packet: &Packet<'_>) -> bool {
     packet.first(attribute::MESSAGE_AUTHENTICATOR).is_some()
 }
@@ -102,7 +105,7 @@ fn check_signature(packet: &Packet<'_>, field: &[u8; 16], secret: &[u8]) -> Resu
     }
 }
 
-/// Whether there is one; an error if it is wrong.
+/// Returns whether the packet has a Message-Authenticator, or an error if it has an invalid one.
 fn check_message_authenticator(
     packet: &Packet<'_>,
     field: &[u8; 16],
@@ -124,7 +127,8 @@ fn check_message_authenticator(
     }
 }
 
-/// A value of User-Password (RFC 2865 §5.2): zeros at the end up to full blocks. `None` for one that is too long.
+/// Encodes a User-Password value (RFC 2865 §5.2), padded with zeros to full blocks. Returns `None` if the
+/// password is too long.
 pub fn hide_password(password: &[u8], secret: &[u8], request_authenticator: &[u8; 16]) -> Option<Vec<u8>> {
     if password.len() > LONGEST_PASSWORD {
         return None;
@@ -135,7 +139,7 @@ pub fn hide_password(password: &[u8], secret: &[u8], request_authenticator: &[u8
     Some(padded)
 }
 
-/// The inverse of [`hide_password`], without the zeros at the end. `None` if the value cannot be one.
+/// Reverses [`hide_password`] and removes the padding. Returns `None` if the value has an invalid length.
 pub fn reveal_password(
     hidden: &[u8],
     secret: &[u8],
@@ -150,8 +154,8 @@ pub fn reveal_password(
     Some(plain)
 }
 
-/// What follows the tag in a Tunnel-Password (RFC 2868 §3.5): the salt, its highest bit set, and the hidden value. `None` for a password
-/// that is too long.
+/// Encodes a Tunnel-Password without its tag (RFC 2868 §3.5): the salt with its highest bit set, and the
+/// hidden value. Returns `None` if the password is too long.
 pub fn hide_tunnel_password(
     password: &[u8],
     salt: [u8; 2],
@@ -168,7 +172,7 @@ pub fn hide_tunnel_password(
     Some(plain)
 }
 
-/// The inverse of [`hide_tunnel_password`]. `None` if the value cannot be one.
+/// Reverses [`hide_tunnel_password`]. Returns `None` if the value is malformed.
 pub fn reveal_tunnel_password(
     value: &[u8],
     secret: &[u8],
@@ -187,8 +191,9 @@ pub fn reveal_tunnel_password(
     })
 }
 
-/// Decrypts the Tunnel-Passwords and MPPE keys (RFC 2548 §2.4.2) of a verified reply in place. Each then consists of a salt
-/// of zeros, its length and itself. A value that cannot be decrypted is overwritten with zeros.
+/// Returns a copy of a verified reply with its Tunnel-Passwords and MPPE keys (RFC 2548 §2.4.2) decrypted.
+/// Each value then consists of a zero salt, a length octet and the clear text. A value that cannot be
+/// decrypted is overwritten with zeros.
 pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &[u8; 16]) -> Vec<u8> {
     let mut octets = reply.octets().to_vec();
     for outer in reply.attributes() {
@@ -213,7 +218,8 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
     octets
 }
 
-/// Each block is covered by MD5 of the secret and of the hidden block before it; the first by that of `start`.
+/// XORs each block with the MD5 of the secret and the previous hidden block. The first block uses `start`
+/// instead of a previous block.
 fn hide(blocks: &mut [u8], secret: &[u8], start: &[&[u8]]) {
     let mut cover = cover(secret, start);
     for block in blocks.chunks_exact_mut(BLOCK) {
@@ -251,7 +257,7 @@ mod tests {
     use crate::radius::Builder;
 
     const SECRET: &[u8] = b"radsecret";
-    /// RFC 2865 §7 and RFC 5997 §6 use this one.
+    /// The shared secret in the examples of RFC 2865 §7 and RFC 5997 §6.
     const RFC_SECRET: &[u8] = b"xyzzy5461";
     const RANDOM: [u8; 16] = [
         0x10, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18, 0x19, 0x1a, 0x1b, 0x1c, 0x1d, 0x1e, 0x1f,
@@ -374,7 +380,7 @@ mod tests {
         assert_eq!(hide_tunnel_password(&[b'x'; 240], [0; 2], SECRET, &RANDOM), None);
     }
 
-    /// A reply with a wrong authenticator is none.
+    /// A flipped bit, a wrong request authenticator and a wrong secret each invalidate a reply.
     #[test]
     fn s_150_a_forged_reply_proves_nothing() {
         let accept = octets(ACCESS_ACCEPT);
@@ -396,7 +402,7 @@ mod tests {
         );
     }
 
-    /// Accepts without Message-Authenticator where it is required, and with Proxy-State.
+    /// An Access-Accept is rejected if it lacks a required Message-Authenticator or contains Proxy-State.
     #[test]
     fn s_151_the_rules_against_blastradius() {
         let reply = |attributes: &[(u8, &[u8])]| {

@@ -38,7 +38,7 @@ pub struct Report {
     pub attributes: Vec<AttributeReport>,
     /// What would happen to the login.
     pub result: Verdict,
-    /// Why it would be rejected; empty if it would not.
+    /// Why the login would be rejected. Empty if it would be accepted.
     pub reason: String,
     /// What the session would get.
     pub session: Option<Granted>,
@@ -48,7 +48,7 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Holdfast would terminate the session.
+    /// Holdfast would accept the login and terminate PPP locally.
     Accepted,
     /// Holdfast would switch the session to another LNS.
     Switched,
@@ -59,7 +59,7 @@ pub enum Verdict {
 /// What Holdfast would do with one attribute.
 #[derive(Debug, Serialize)]
 pub struct AttributeReport {
-    /// Its name, as `[aaa] ignore_attributes` takes it.
+    /// The attribute's name, in the form that `[aaa] ignore_attributes` accepts.
     pub attribute: String,
     /// Its value, unless that is secret.
     pub value: String,
@@ -143,7 +143,7 @@ fn attribute_report(finding: &Finding<'_>, fallback: Option<&str>) -> AttributeR
     }
 }
 
-/// Only the texts of a refusal reach the subscriber.
+/// Reports the attributes of an Access-Reject or Access-Challenge. Only their messages reach the subscriber.
 fn of_refusal(packet: &Packet<'_>) -> Vec<AttributeReport> {
     let finding = |item: Item<'_>| {
         let outcome = match (item.whole.vendor, item.whole.kind) {
@@ -215,7 +215,8 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
     })
 }
 
-/// The value as its action reads it. Without a dictionary of types, that of any other attribute is guessed.
+/// Formats a value according to the type that its action expects. The type of any other attribute is guessed,
+/// because there is no dictionary of types.
 fn value(item: &Item<'_>) -> String {
     let a = &item.value;
     let is_pair = !item.name.key().is_empty();

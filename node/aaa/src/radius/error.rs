@@ -5,16 +5,16 @@ use std::fmt;
 
 use crate::attributes::AttributeName;
 
-/// Octets that are no RADIUS packet (RFC 2865 §3, §5): to be dropped without an answer.
+/// Why a datagram is not a valid RADIUS packet (RFC 2865 §3, §5). It must be dropped without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// Less than a header.
+    /// The datagram is shorter than a RADIUS header.
     #[error("the packet has only {0} octets, less than a RADIUS header")]
     Short(usize),
-    /// The Length field is outside 20..=4096, or says more than there is.
+    /// The Length field is outside 20..=4096, or exceeds the size of the datagram.
     #[error("invalid Length field: {length} octets declared, {received} received")]
     Length {
-        /// As the packet has it.
+        /// The packet's Length field.
         length: u16,
         /// Octets received.
         received: usize,
@@ -22,25 +22,25 @@ pub enum Malformed {
     /// An attribute's length is below 2 or passes the end of the packet.
     #[error("{} at offset {offset} has an invalid length of {length} octets", name(*kind, None))]
     Attribute {
-        /// Its type.
+        /// The attribute's type.
         kind: u8,
-        /// From the start of the packet.
+        /// The attribute's offset in the packet.
         offset: usize,
-        /// As the attribute has it.
+        /// The attribute's Length field.
         length: u8,
     },
 }
 
-/// A packet that does not prove who sent it: to be dropped without an answer.
+/// Why a packet failed verification. It must be dropped without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unverified {
-    /// See there.
+    /// The packet cannot be parsed.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// A code that cannot be checked in this direction.
+    /// The packet's code is not expected here.
     #[error("unexpected packet code {0}")]
     Code(u8),
-    /// The Request or Response Authenticator is wrong: another secret, or a forgery.
+    /// The Request or Response Authenticator is wrong, because the secrets differ or the packet is forged.
     #[error("the authenticator is wrong; check that both sides use the same secret")]
     Authenticator,
     /// Message-Authenticator is wrong, has a wrong length or comes twice.
@@ -52,19 +52,19 @@ pub enum Unverified {
          Message-Authenticator := 0x00 }}\" to post-auth and to Post-Auth-Type REJECT"
     )]
     MessageAuthenticatorMissing,
-    /// A reply carries Proxy-State, which we never sent (CVE-2024-3596 uses it).
+    /// A reply carries Proxy-State, which Holdfast never sends. The CVE-2024-3596 attack uses this attribute.
     #[error("the reply has a Proxy-State that was not in the request")]
     ProxyState,
 }
 
-/// An attribute whose value makes no sense.
+/// An attribute has an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrongValue {
-    /// Its vendor, or none.
+    /// The vendor ID, or `None` for a standard attribute.
     pub vendor: Option<u32>,
-    /// Its type; within the vendor's own, if it has a vendor.
+    /// The attribute type, or the vendor's sub-attribute type.
     pub kind: u8,
-    /// What it should have been.
+    /// Describes the expected value.
     pub expected: &'static str,
 }
 
@@ -81,12 +81,12 @@ impl fmt::Display for WrongValue {
 
 impl std::error::Error for WrongValue {}
 
-/// What was to be sent does not fit.
+/// The attribute of this type is too long, or does not fit into the packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is too long: the limits are 253 octets per value and 4096 octets per packet", name(*.0, None))]
 pub struct TooLong(pub u8);
 
-/// The attribute's name, or its numbers if it has none here.
+/// Returns the attribute's name, which is numeric if the dictionary has no entry for it.
 pub fn name(kind: u8, vendor: Option<u32>) -> AttributeName {
     AttributeName::new(vendor, kind)
 }

@@ -6,7 +6,7 @@ use super::error::WrongValue;
 use super::items::Item;
 use crate::policy::UnknownPolicy;
 
-/// An item and its outcome.
+/// An attribute and the outcome of processing it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding<'a> {
     /// The attribute.
@@ -15,30 +15,30 @@ pub struct Finding<'a> {
     pub outcome: Outcome,
 }
 
-/// What Holdfast does with an attribute. The reasons repeat no value, since a value may be secret.
+/// What Holdfast does with an attribute. The reasons never quote a value, because values may be secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has its effect.
+    /// The attribute takes effect.
     Applied,
-    /// It is listed in `[aaa] ignore_attributes`.
+    /// The attribute is listed in `[aaa] ignore_attributes`.
     IgnoredOnPurpose,
-    /// It has no effect, or not all of it.
+    /// The attribute is ignored, entirely or in part.
     Ignored(&'static str),
-    /// Its value is wrong, and the subscriber gains nothing if it is left out.
+    /// The value is invalid, and ignoring it lifts no restriction.
     Invalid(&'static str),
-    /// It restricts the subscriber and cannot be applied.
+    /// The attribute is a restriction that cannot be applied.
     Rejected(&'static str),
-    /// It names a policy or filter that the configuration does not have.
+    /// The attribute names a policy or filter that is not configured.
     UnknownName(UnknownPolicy),
 }
 
 impl Outcome {
-    /// A wrong value in an attribute that restricts the subscriber.
+    /// Returns the outcome for an invalid value in an attribute that restricts the subscriber.
     pub fn rejected(wrong: WrongValue) -> Self {
         Self::Rejected(wrong.expected)
     }
 
-    /// A wrong value in an attribute that restricts nothing.
+    /// Returns the outcome for an invalid value in an attribute that restricts nothing.
     pub fn invalid(wrong: WrongValue) -> Self {
         Self::Invalid(wrong.expected)
     }

@@ -13,8 +13,8 @@ use crate::attributes::{Action, AttributeName, Unsupported};
 const UNKNOWN: &str = "Holdfast does not use this attribute";
 const UNKNOWN_RESTRICTION: &str =
     "this looks like an access list, VRF, redirect or limit, in a form that Holdfast does not know";
-/// Cisco's platforms spell pairs in many ways and accept abbreviated commands. One that the table lacks must not pass for harmless if its
-/// name has one of these parts.
+/// An unknown Cisco pair whose name contains one of these strings is treated as a restriction. The table
+/// cannot list every form, because Cisco's platforms use many spellings and accept abbreviated commands.
 const RESTRICTING_PARTS: [&str; 12] = [
     "acl",
     "access-g",
@@ -29,20 +29,20 @@ const RESTRICTING_PARTS: [&str; 12] = [
     "prepaid",
     "session-timeout",
 ];
-/// The same for pairs that ask for a tunnel.
+/// An unknown Cisco pair whose name contains one of these strings is treated as a tunnel attribute.
 const TUNNEL_PARTS: [&str; 4] = ["tunnel-", "l2tp-", "ip-addresses", "vpdn"];
 const MALFORMED: &str = "the content of this Vendor-Specific attribute is malformed";
 
 /// One attribute, Cisco pair or interface command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item<'a> {
-    /// What it is.
+    /// The name of the attribute, pair or command.
     pub name: AttributeName,
-    /// What the table says.
+    /// The action from the attribute table.
     pub action: Action,
-    /// The same in words.
+    /// A description of the action for operators.
     pub effect: &'static str,
-    /// The attribute that it came in.
+    /// The attribute that contains this item.
     pub whole: Attribute<'a>,
     /// Its value, without the key of a pair or the name of a command.
     pub value: Attribute<'a>,
@@ -50,7 +50,7 @@ pub struct Item<'a> {
     pub sequence: Option<u32>,
 }
 
-/// All items, in the packet's order.
+/// Splits a packet into its items, in order.
 pub fn items<'a>(packet: &Packet<'a>) -> Vec<Item<'a>> {
     let mut items = Vec::new();
     for a in packet.with_empty() {
@@ -75,7 +75,8 @@ impl<'a> Item<'a> {
             None if has(&TUNNEL_PARTS) => (Action::Tunnel { is_read: false }, UNKNOWN),
             None => (Action::Ignore, UNKNOWN),
         };
-        // An attribute without a value sets nothing, but it still shows that the server means the user for another LNS.
+        // An empty attribute sets nothing, but an empty tunnel attribute still shows that the user is meant
+        // for another LNS.
         let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel { .. });
         let (action, effect) = if is_void {
             (Action::Ignore, "it has no value")
@@ -93,8 +94,9 @@ impl<'a> Item<'a> {
     }
 }
 
-/// RFC 2865 §5.26 only suggests the layout of type, length and value, and some vendors use another. But if a vendor of the table sends
-/// anything else, the rest could hide a restriction.
+/// Splits a Vendor-Specific attribute. RFC 2865 §5.26 only suggests the type-length-value layout, and some
+/// vendors use another. Unparsable data from a vendor in the attribute table is treated as malformed, because
+/// it could hide a restriction.
 fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], items: &mut Vec<Item<'a>>) {
     while let [kind, length, ..] = *rest
         && let Some(value) = rest.get(ATTRIBUTE_HEADER..length.into())
@@ -119,7 +121,8 @@ fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], it
     }
 }
 
-/// `KEY[#NUMBER]=VALUE`. Cisco writes `*` instead of `=` for a pair that a router may skip; Holdfast treats both alike.
+/// Parses `KEY[#NUMBER]=VALUE`. Cisco writes `*` instead of `=` for an optional pair; Holdfast treats both
+/// alike.
 fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
     let (key, value) = split_pair(whole.tagged_octets().1);
     let value = value.trim_ascii();
@@ -150,7 +153,8 @@ pub(super) fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
     at.map_or((pair, &[]), |at| (&pair[..at], &pair[at + 1..]))
 }
 
-/// Commands are separated by a line break or a semicolon, or by a backslash and `n` where the server did not translate them.
+/// Splits interface commands at line breaks and semicolons, and at a literal backslash and `n` that the
+/// server did not unescape.
 fn lines(mut rest: &[u8]) -> Vec<&[u8]> {
     let mut lines = Vec::new();
     while let Some(at) = rest.windows(2).position(|two| two == b"\\n") {

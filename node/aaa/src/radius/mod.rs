@@ -1,9 +1,10 @@
-//! RADIUS (RFC 2865, 2866, 5176): the packet codec, the interpretation of attributes, and the client. This module does
-//! no I/O; the caller provides sockets, clocks and random numbers.
+//! RADIUS (RFC 2865, 2866, 5176): the packet codec, the interpretation of attributes, and the client. This
+//! module does no I/O; the caller provides sockets, clocks and random numbers.
 //!
-//! `packet` and `attributes` parse and build packets, `authenticator` signs and verifies them, `client` handles
-//! retransmission and server failover, and `request` builds an Access-Request. `items` splits a reply, `reply` and
-//! `service` apply the attribute table to it, and `findings` records the outcome of each attribute.
+//! `packet` and `attributes` parse and build packets, `authenticator` signs and verifies them, `client`
+//! handles retransmission and server failover, and `request` builds an Access-Request. `items` splits a
+//! reply, `reply` and `service` apply the attribute table to it, and `attribute_results` records the outcome
+//! of each attribute.
 
 pub mod access_line;
 mod access_list;

@@ -11,21 +11,21 @@ use super::attributes::Attribute;
 use super::dictionary::Code;
 use super::error::Malformed;
 
-/// Octets before the attributes; also the shortest packet.
+/// Header length in octets, which is also the minimum packet length.
 pub const HEADER: usize = 20;
-/// The longest packet.
+/// Maximum packet length in octets.
 pub const LONGEST: usize = 4096;
-/// Type and length of an attribute.
+/// Size of an attribute's Type and Length fields.
 pub const ATTRIBUTE_HEADER: usize = 2;
 
-/// A packet whose attributes all lie within it; nothing is said of who sent it.
+/// A RADIUS packet whose lengths are valid. It has not necessarily been authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
     octets: &'a [u8],
 }
 
 impl<'a> Packet<'a> {
-    /// Checks all lengths. Octets behind the packet's own Length are padding.
+    /// Parses a packet and checks all lengths. Octets beyond the Length field are ignored as padding.
     pub fn parse(received: &'a [u8]) -> Result<Self, Malformed> {
         let header = received
             .first_chunk::<HEADER>()
@@ -55,39 +55,39 @@ impl<'a> Packet<'a> {
         Ok(Self { octets })
     }
 
-    /// What it is.
+    /// Returns the packet type.
     pub fn code(&self) -> Code {
         Code(self.octets[0])
     }
 
-    /// By which a reply finds its request.
+    /// Returns the Identifier, which matches a reply to its request.
     pub fn id(&self) -> u8 {
         self.octets[1]
     }
 
-    /// As it came.
+    /// Returns the Authenticator field.
     pub fn authenticator(&self) -> [u8; 16] {
         *self.octets[4..]
             .first_chunk()
             .expect("a packet is not shorter than its header")
     }
 
-    /// The packet without padding.
+    /// Returns the packet's bytes without padding.
     pub fn octets(&self) -> &'a [u8] {
         self.octets
     }
 
-    /// In the packet's order. Attributes without a value, which some send, are left out.
+    /// Iterates over the attributes in order. Skips empty attributes, which some peers send.
     pub fn attributes(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
         self.with_offsets().map(|(_, attribute)| attribute)
     }
 
-    /// Each with the offset of its value in the packet.
+    /// Iterates over the non-empty attributes, with the offset of each value in the packet.
     pub fn with_offsets(&self) -> impl Iterator<Item = (usize, Attribute<'a>)> + use<'a> {
         self.walk().filter(|(_, attribute)| !attribute.value.is_empty())
     }
 
-    /// In the packet's order, also those without a value.
+    /// Iterates over all attributes in order, including empty ones.
     pub fn with_empty(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
         self.walk().map(|(_, attribute)| attribute)
     }
@@ -107,12 +107,12 @@ impl<'a> Packet<'a> {
         std::iter::from_fn(next)
     }
 
-    /// The first of this type.
+    /// Returns the first attribute of this type.
     pub fn first(&self, kind: u8) -> Option<Attribute<'a>> {
         self.attributes().find(|attribute| attribute.kind == kind)
     }
 
-    /// All of this type.
+    /// Iterates over all attributes of this type.
     pub fn all(&self, kind: u8) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
         self.attributes().filter(move |attribute| attribute.kind == kind)
     }
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(packet.octets().len(), 30);
     }
 
-    /// An attribute of length 0 or 1, or beyond the packet: the packet is dropped.
+    /// A packet is dropped if an attribute has length 0 or 1, or extends beyond the packet.
     #[test]
     fn s_155_lengths_that_cannot_be() {
         for (attributes, at, length) in [

@@ -1,6 +1,6 @@
 //! Parses rate limits in the vendors' formats. A rate of 0 means unlimited, as on routers.
 //!
-//! A malformed or implausible rate is an error, so that a typing mistake does not give a subscriber unlimited
+//! A malformed or implausible rate is an error, so that a typo does not give a subscriber unlimited
 //! bandwidth.
 
 use crate::attributes::Direction;
@@ -13,7 +13,7 @@ const FASTEST: u64 = 400_000_000_000;
 /// The highest value of a ZTE attribute that is read as kbit/s. A higher one is more likely in bit/s.
 const ZTE_KILOBITS_MAX: u64 = 1_000_000;
 
-/// bit/s.
+/// One kbit/s in bit/s.
 pub const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
 const NO_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
@@ -23,18 +23,18 @@ type Parsed<T> = Result<T, &'static str>;
 /// The rate limit of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limit {
-    /// bit/s; 0 is no limit.
+    /// Rate in bit/s, or 0 for unlimited.
     pub rate: u64,
-    /// Bytes; 0 is the default for the rate.
+    /// Burst size in bytes, or 0 for the rate's default.
     pub burst: u32,
 }
 
 /// A rate limit of a Cisco router, which may be for a part of the traffic only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CiscoLimit {
-    /// Where it applies.
+    /// Upstream or downstream.
     pub direction: Direction,
-    /// How much passes.
+    /// The rate and burst.
     pub limit: Limit,
     /// Which packets it limits.
     pub traffic: Traffic,
@@ -43,16 +43,17 @@ pub struct CiscoLimit {
 /// The packets that a [`CiscoLimit`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
-    /// The whole line.
+    /// All of the subscriber's traffic.
     All,
-    /// Those that match an access list. accel-ppp takes the list's number for a time range, so its users mean the whole line.
+    /// Packets that match an access list. accel-ppp interprets the list number as a time range, so its users
+    /// mean all traffic.
     AccessGroup,
-    /// Those of a QoS class, QoS group or DSCP value.
+    /// Packets of a QoS class, QoS group or DSCP value.
     Class,
 }
 
 impl Limit {
-    /// `count` times `unit` bit/s.
+    /// Creates a limit of `count` times `unit` bit/s, and checks its range.
     pub fn new(count: u64, unit: u64) -> Parsed<Self> {
         match count.checked_mul(unit) {
             Some(rate @ (0 | SLOWEST..=FASTEST)) => Ok(Self { rate, burst: 0 }),
@@ -60,7 +61,7 @@ impl Limit {
         }
     }
 
-    /// A number in `unit` bit/s, or with one of the suffixes B, K, M and G.
+    /// Parses a number in `unit` bit/s, or with one of the suffixes B, K, M and G.
     pub fn parse(text: &str, unit: u64) -> Parsed<Self> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
@@ -76,20 +77,21 @@ impl Limit {
     }
 }
 
-/// Whether a Filter-Id is meant as a rate, even a wrong one, and not as a name.
+/// Returns whether a Filter-Id looks like a rate, even an invalid one, rather than a name.
 pub fn is_rate_like(text: &str) -> bool {
     let is_part = |c: char| c.is_ascii_digit() || SEPARATORS.contains(&c) || "bBkKmMgG".contains(c);
     text.starts_with(|c: char| c.is_ascii_digit()) && text.chars().all(is_part)
 }
 
-/// Two rates, or one that stands for both. What follows after a space (MikroTik's bursts and priorities) is not read.
+/// Parses two rates, or one rate for both directions. Text after a space (MikroTik's bursts and priorities)
+/// is ignored.
 pub fn pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
     Ok([Limit::parse(first, unit)?, Limit::parse(second, unit)?])
 }
 
-/// `input` or `output`, as a router's interface sees the subscriber's traffic.
+/// Parses `input` or `output`, from the viewpoint of the router's subscriber interface.
 pub fn cisco_direction(word: &str) -> Option<Direction> {
     match word.to_ascii_lowercase().as_str() {
         "in" | "input" | "ingress" => Some(Direction::Up),
@@ -98,7 +100,7 @@ pub fn cisco_direction(word: &str) -> Option<Direction> {
     }
 }
 
-/// The arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
+/// Parses the arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
 pub fn rate_limit(arguments: &str) -> Parsed<CiscoLimit> {
     const WRONG: &str = "must be \"rate-limit output|input [access-group N] BIT/S BURST\"";
     let words: Vec<&str> = arguments.split_ascii_whitespace().collect();
@@ -123,7 +125,8 @@ pub fn rate_limit(arguments: &str) -> Parsed<CiscoLimit> {
     })
 }
 
-/// The arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. A router shapes only what it sends.
+/// Parses the arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. The limit is always
+/// downstream, because a router shapes only its output.
 pub fn traffic_shape(arguments: &str) -> Parsed<CiscoLimit> {
     let (traffic, rate) = match arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] {
         ["rate", rate, ..] => (Traffic::All, rate),
@@ -137,7 +140,8 @@ pub fn traffic_shape(arguments: &str) -> Parsed<CiscoLimit> {
     })
 }
 
-/// `add-class(sub,(CLASSES),ACTION,...)` with `shape(RATE)` or `police(RATE,...)` among the actions; `None` without either.
+/// Parses `add-class(sub,(CLASSES),ACTION,...)`. Returns `None` unless the actions include `shape(RATE)` or
+/// `police(RATE,...)`.
 pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<CiscoLimit>> {
     const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
     let text = text
@@ -153,7 +157,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<C
                 arguments.split(',').next().unwrap_or_default(),
                 unit,
             )?),
-            // Such as a percentage of the interface's speed.
+            // An unsupported variant, such as a percentage of the interface's speed.
             other if other.contains("shape") || other.contains("police") => return Err(WRONG),
             _ => {}
         }
@@ -166,7 +170,8 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<C
     }))
 }
 
-/// What follows the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`, or one of the halves.
+/// Parses the text after the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`.
+/// One direction may be omitted.
 pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
     const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
     let mut limits = Vec::new();
@@ -187,7 +192,8 @@ pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
     Some(limits).filter(|limits| !limits.is_empty()).ok_or(WRONG)
 }
 
-/// `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are not read.
+/// Parses mpd's `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are
+/// ignored.
 pub fn mpd_limit(text: &str) -> Parsed<CiscoLimit> {
     const WRONG: &str = "must be \"in|out#N=all shape|rate-limit BIT/S\"; use a [[filter]] to block traffic";
     let (head, rule) = text.split_once('=').ok_or(WRONG)?;
@@ -208,7 +214,8 @@ pub fn mpd_limit(text: &str) -> Parsed<CiscoLimit> {
     })
 }
 
-/// ABillS sends ZTE's rates in kbit/s and ToughRADIUS in bit/s. Reading the latter as kbit/s would lift the limit.
+/// Converts a ZTE rate from kbit/s, and rejects ambiguous values. ABillS sends kbit/s, but ToughRADIUS sends
+/// bit/s, and reading that as kbit/s would lift the limit.
 pub fn zte(value: u64) -> Parsed<Limit> {
     match value {
         0..=ZTE_KILOBITS_MAX => Limit::new(value, KILO),

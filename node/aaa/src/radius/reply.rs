@@ -1,7 +1,8 @@
-//! Reads a RADIUS server's reply into a [`Profile`] or a refusal, and records what became of each attribute.
+//! Converts an Access-Accept or Access-Reject into a [`Profile`] or a rejection, and records the outcome of
+//! each attribute.
 //!
-//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber and cannot
-//! be applied rejects the login. Any other attribute that has no effect is reported.
+//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber
+//! and cannot be applied rejects the login. Any other attribute that has no effect is reported.
 
 pub(crate) mod mppe;
 mod ms_chap;
@@ -26,7 +27,8 @@ use crate::policy::UnknownPolicy;
 
 /// The shortest interim interval, seconds (RFC 2869 §5.16); a shorter one is raised to it.
 const SHORTEST_INTERIM_S: u32 = 60;
-/// The longest Reply-Message in all, bytes: what a PAP Ack or Nak holds (RFC 1334 §2.2.2).
+/// Maximum combined length of the Reply-Messages in bytes, which is what fits into a PAP Ack or Nak
+/// (RFC 1334 §2.2.2).
 const LONGEST_MESSAGE: usize = 255;
 
 const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
@@ -34,29 +36,30 @@ const EXPIRED: &str = "the expiry date in WISPr-Session-Terminate-Time has passe
 const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
 const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";
 
-/// What the Access-Request was about.
+/// Details of the Access-Request that are needed to interpret its reply.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// As the subscriber gave it.
+    /// The user name as the subscriber sent it.
     pub name: &'a [u8],
-    /// Whose sessions count together: the name as text.
+    /// The user name as text, under which the user's sessions are counted.
     pub user: &'a str,
-    /// By MS-CHAPv2: an Accept has to prove that the server knows the password.
+    /// Whether the login uses MS-CHAPv2, in which case an Access-Accept must prove that the server has the
+    /// password.
     pub ms_chap: bool,
-    /// The group of servers that was asked.
+    /// The server group that received the request.
     pub group: &'a str,
-    /// Whether the server may have the session switched to another LNS.
+    /// Whether the reply may switch the session to another LNS.
     pub passes_on: bool,
-    /// What the configuration says about attributes.
+    /// The configuration for interpreting attributes.
     pub context: Context<'a>,
 }
 
-/// A reply that was read.
+/// The interpreted reply to an Access-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading<'a> {
     /// What happens to the login.
     pub decision: Decision,
-    /// What became of each attribute of an Access-Accept.
+    /// The outcome of each attribute of an Access-Accept.
     pub findings: Vec<Finding<'a>>,
 }
 
@@ -76,15 +79,15 @@ pub enum Decision {
 /// Why the server has refused a subscriber.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refusal {
-    /// For the subscriber.
+    /// The message for the subscriber.
     pub message: Vec<u8>,
     /// The `E=` number of MS-CHAP.
     pub ms_chap_error: Option<u16>,
-    /// For the log, where it is not simply a Reject.
+    /// The reason for the log, unless the reply was a plain Access-Reject.
     pub why: Option<&'static str>,
 }
 
-/// Reads a reply that was verified.
+/// Interprets a verified reply.
 pub fn read<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     let why = match packet.code() {
         Code::ACCESS_ACCEPT => return accept(packet, asked),
@@ -99,7 +102,7 @@ pub fn read<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     }
 }
 
-/// The interval that an Acct-Interim-Interval stands for, seconds; 0 is the configured one.
+/// Parses Acct-Interim-Interval in seconds, and raises it to the minimum. 0 selects the configured default.
 pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, WrongValue> {
     a.u32().map(|seconds| {
         if seconds == 0 {
@@ -165,11 +168,11 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
 fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[Finding<'_>]) -> Decision {
     let has_fallback = asked.context.policies.has_fallback();
     let refused = findings.iter().find_map(|finding| match &finding.outcome {
-        // An Accept for a service that Holdfast does not offer counts as a Reject (RFC 2865 §5.6, §5.7).
+        // An Accept for a service that Holdfast does not offer is treated as a Reject (RFC 2865 §5.6, §5.7).
         Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
             Some(Decision::Refuse(refusal(packet, Some(why))))
         }
-        // The reply is correct, so the remedy is with the account.
+        // Report a normal rejection: the reply is valid, but the account has expired.
         Outcome::Rejected(EXPIRED) => Some(Decision::Refuse(Refusal {
             why: Some(EXPIRED),
             ..Refusal::default()
@@ -181,7 +184,7 @@ fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[
         }
         _ => None,
     });
-    // The other LNS authenticates a switched session, so only that one needs the proof.
+    // A switched session needs no MS-CHAP2-Success, because the next LNS authenticates it.
     let lacks_proof = asked.ms_chap && profile.next.is_empty() && profile.ms_chap_success.is_none();
     match refused {
         Some(decision) => decision,
@@ -201,7 +204,7 @@ fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'
             Session::Envelope => {}
             Session::ServiceType => match a.u32().map_err(Outcome::rejected)? {
                 service_type::FRAMED => {}
-                // Cisco's way to mark a tunnel profile.
+                // Cisco marks a tunnel profile with Service-Type Outbound.
                 service_type::OUTBOUND if is_switched => {}
                 _ => return Err(Outcome::Rejected(OTHER_SERVICE)),
             },
@@ -251,14 +254,15 @@ fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'
     take().err().unwrap_or(Outcome::Applied)
 }
 
-/// Of several timeouts the shortest applies. 0 is no limit (S-156).
+/// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).
 pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
 }
 
-/// Reads an expiry date and returns it, in seconds since 1970. Of several dates the earliest applies.
+/// Parses an expiry date and returns it, in seconds since 1970. Updates `earliest`, because the earliest date
+/// applies.
 pub fn take_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -> Result<u64, WrongValue> {
     let date = dates::parse_unix_s(a.text()?, zone)
         .ok_or(a.wrong("must be a date such as 2030-01-31T23:59:59+01:00"))?;

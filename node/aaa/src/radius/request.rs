@@ -18,13 +18,13 @@ use super::dictionary::{
 use super::error::TooLong;
 use crate::config::Config;
 
-/// The tag of the one tunnel that a session came in on (RFC 2868 §3): none.
+/// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
 const NO_TAG: u8 = 0;
 
 /// The User-Name in [`Content::login_check`].
 pub const CHECK_USER: &str = "holdfast-reachability-check";
 
-/// Who we are to a server: the same from every node of a cluster.
+/// The attributes that identify this NAS to a server. They are identical on all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NasIdentity {
     /// NAS-Identifier.
@@ -36,8 +36,9 @@ pub struct NasIdentity {
 }
 
 impl NasIdentity {
-    /// As configured. The nodes of a cluster are one NAS: a server that got no address would take each packet's source for it, and after a
-    /// takeover keep the sessions of the other node open for ever.
+    /// Reads the identity from the configuration. All nodes of a cluster must appear as one NAS. Without a
+    /// NAS address, a server would use each packet's source address, and would never close the former owner's
+    /// sessions after a failover.
     pub fn of(config: &Config) -> Self {
         let cluster = config.cluster.as_ref().map(|cluster| &cluster.id);
         let identifier = config.aaa.nas_identifier.as_ref().or(cluster);
@@ -49,24 +50,24 @@ impl NasIdentity {
     }
 }
 
-/// A session and the tunnel it came in on.
+/// The details of a session and its inbound tunnel that RADIUS requests report.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionFacts<'a> {
-    /// Ours.
+    /// The local tunnel ID.
     pub tunnel: TunnelId,
-    /// As the table has it.
+    /// The session's row in the table.
     pub row: &'a SessionRow,
     /// The LAC's address.
     pub lac: Option<SocketAddr>,
-    /// Ours, where the LAC sends to.
+    /// The local address that the LAC sends to.
     pub local: Option<SocketAddr>,
     /// The LAC's host name.
     pub lac_name: &'a [u8],
-    /// Our own.
+    /// The local L2TP host name.
     pub own_name: &'a str,
 }
 
-/// The attributes by which a server knows the NAS.
+/// Appends the attributes that identify the NAS.
 pub fn nas_attributes(packet: &mut Builder, nas: &NasIdentity) {
     if let Some(address) = nas.ipv4 {
         packet.ipv4(attribute::NAS_IP_ADDRESS, address);
@@ -77,7 +78,7 @@ pub fn nas_attributes(packet: &mut Builder, nas: &NasIdentity) {
     packet.text(attribute::NAS_IDENTIFIER, &nas.identifier);
 }
 
-/// What Access-Requests and accounting say alike of a session and its tunnel.
+/// Appends the NAS, session and tunnel attributes that Access-Requests and Accounting-Requests share.
 pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &SessionFacts<'_>) {
     let row = facts.row;
     nas_attributes(packet, nas);
@@ -106,7 +107,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Sessi
     tunnel_attributes(packet, facts);
 }
 
-/// The tunnel that the session came in on (RFC 2868, RFC 2867 §4).
+/// Appends the attributes of the session's inbound tunnel (RFC 2868, RFC 2867 §4).
 fn tunnel_attributes(packet: &mut Builder, facts: &SessionFacts<'_>) {
     packet.tagged_u24(attribute::TUNNEL_TYPE, NO_TAG, TUNNEL_TYPE_L2TP);
     let address = |of: Option<SocketAddr>| of.map(|address| address.ip().to_canonical());
@@ -147,35 +148,37 @@ fn tunnel_attributes(packet: &mut Builder, facts: &SessionFacts<'_>) {
         );
 }
 
-/// One octet less than a value may have: a tag may come before it.
+/// Truncates a value to the maximum attribute length, minus one octet for a tag.
 fn clipped_tagged(octets: &[u8]) -> &[u8] {
     &octets[..octets.len().min(super::attributes::LONGEST_VALUE - 1)]
 }
 
-/// A request without what belongs to one server: identifier, authenticator, secret. The same goes to one server after the other.
+/// The server-independent part of a request, without identifier, authenticator and secret. It is encoded
+/// separately for each server.
 #[derive(Clone, Debug)]
 pub struct Content {
     packet: Builder,
-    /// Hidden anew for each server.
+    /// The PAP password, which is hidden with each server's secret during encoding.
     password: Option<Secret>,
 }
 
-/// Why nobody can be asked about a subscriber.
+/// Why an Access-Request cannot be built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unaskable {
-    /// Without a name and a proof there is nothing to ask.
+    /// The subscriber provided no credentials.
     #[error("no credentials")]
     NoCredentials,
-    /// User-Password holds no more (RFC 2865 §5.2).
+    /// The password is too long for User-Password (RFC 2865 §5.2).
     #[error("the password is longer than {} bytes", authenticator::LONGEST_PASSWORD)]
     Password,
-    /// The name or something else does not fit.
+    /// The user name or another attribute is too long.
     #[error(transparent)]
     TooLong(#[from] TooLong),
 }
 
 impl Content {
-    /// An Access-Request (RFC 2865 §4.1): Message-Authenticator first (CVE-2024-3596), the name, the proof, the session.
+    /// Builds an Access-Request (RFC 2865 §4.1). Message-Authenticator comes first (CVE-2024-3596), followed
+    /// by the user name, the credentials and the session attributes.
     pub fn access(
         request: &AuthRequest,
         nas: &NasIdentity,
@@ -194,7 +197,7 @@ impl Content {
         Ok(Self { packet, password })
     }
 
-    /// A Status-Server packet (RFC 5997 §3).
+    /// Builds a Status-Server packet (RFC 5997 §3).
     pub fn status(nas: &NasIdentity) -> Self {
         let mut packet = Builder::new(Code::STATUS_SERVER, 0);
         packet.message_authenticator();
@@ -205,7 +208,7 @@ impl Content {
         }
     }
 
-    /// An Access-Request with a random password, which a server is expected to reject.
+    /// Builds an Access-Request with a random password, which a server is expected to reject.
     pub fn login_check(nas: &NasIdentity, random: [u8; 16]) -> Self {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
         packet
@@ -217,7 +220,7 @@ impl Content {
         Self { packet, password }
     }
 
-    /// The content of an encoded Accounting-Request; `None` for anything else.
+    /// Decodes an Accounting-Request. Returns `None` for any other packet.
     pub fn of_accounting_packet(octets: &[u8]) -> Option<Self> {
         let parsed = super::Packet::parse(octets)
             .ok()
@@ -229,7 +232,7 @@ impl Content {
         Some(Self::accounting(packet))
     }
 
-    /// An Accounting-Request (RFC 2866 §4.1) with these attributes.
+    /// Wraps the attributes of an Accounting-Request (RFC 2866 §4.1).
     pub fn accounting(packet: Builder) -> Self {
         Self {
             packet,
@@ -237,8 +240,8 @@ impl Content {
         }
     }
 
-    /// The packet for one server. `random` becomes the authenticator of what is not signed itself; the other result is the authenticator that
-    /// the reply is checked with.
+    /// Encodes the packet for one server. Also returns the Request Authenticator for verifying the reply,
+    /// which is `random` except in an Accounting-Request.
     pub fn encode(&self, id: u8, secret: &[u8], random: [u8; 16]) -> Result<(Vec<u8>, [u8; 16]), TooLong> {
         let mut packet = self.packet.clone();
         packet.set_id(id);
@@ -260,18 +263,19 @@ impl Content {
         Ok((octets, field))
     }
 
-    /// What it is.
+    /// Returns the packet type.
     pub fn code(&self) -> Code {
         self.packet.code()
     }
 
-    /// Whether both ask the same.
+    /// Returns whether both requests have the same attributes and password.
     pub fn is_same(&self, other: &Self) -> bool {
         self.packet.is_same(&other.packet) && self.password == other.password
     }
 }
 
-/// Writes the proof; a password is left for [`Content::encode`].
+/// Appends the CHAP or MS-CHAPv2 attributes. A PAP password is returned instead, for [`Content::encode`] to
+/// hide.
 fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<Secret>, Unaskable> {
     match credential {
         Credential::None => Err(Unaskable::NoCredentials),
@@ -294,7 +298,8 @@ fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<S
             challenge,
             response,
         } => {
-            // RFC 2548 §2.3.2: identifier, flags (zero), peer challenge, reserved, response; PPP's own flags come last and stay out.
+            // RFC 2548 §2.3.2: identifier, flags (zero), peer challenge, reserved, response. The Flags octet
+            // at the end of the PPP response is omitted.
             let (value, _flags) = response.split_at(48);
             packet
                 .vendor(vendor::MICROSOFT, microsoft::MS_CHAP_CHALLENGE, challenge)
@@ -308,7 +313,7 @@ fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<S
     }
 }
 
-/// What the session had before LCP began anew: a hint.
+/// Returns the IPv4 address that the session had before LCP renegotiated, as a hint for the server.
 fn last_address(row: &SessionRow) -> Option<Ipv4Addr> {
     let mut addresses = row.ppp.as_ref()?.addresses.iter();
     addresses.find_map(|prefix| match prefix.ip() {

@@ -1,4 +1,4 @@
-//! The rate limits, policies and filters that an Access-Accept or a CoA-Request sets. Both are read by this code.
+//! Parses the rate limits, policies and filters in an Access-Accept or a CoA-Request.
 
 mod access;
 mod rates;
@@ -23,14 +23,14 @@ use crate::policy::UnknownPolicy;
 const THROTTLED: &str = "throttled";
 const NOT_CONFIGURED: &str = "no [[filter]] or [[policy]] has this name";
 
-/// What the configuration says about reading attributes.
+/// The configuration that is needed to interpret attributes.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'c> {
-    /// The names that attributes may refer to.
+    /// The policies and filters that attributes may name.
     pub policies: &'c Policies,
-    /// The operator's exceptions to the table.
+    /// The operator's overrides of the attribute table.
     pub settings: &'c AttributeSettings,
-    /// For expiry dates.
+    /// The current time and time zone, for expiry dates.
     pub time: WallTime,
 }
 
@@ -57,23 +57,23 @@ pub struct Draft<'c> {
     policies: [String; 2],
 }
 
-/// What a packet sets.
+/// The rate limits, policies and filters that a packet sets.
 #[derive(Debug)]
 pub struct Wanted {
-    /// With a rate of 0 where the packet sets none.
+    /// The service settings. A rate that the packet does not set is 0.
     pub service: Service,
     /// The rate limit for the upload, if the packet sets one.
     pub up: Option<Limit>,
     /// The rate limit for the download, if the packet sets one.
     pub down: Option<Limit>,
-    /// The traffic that the rules are for, if they come from Cisco access lists.
+    /// The scopes of the rules, if they come from Cisco access lists.
     pub lists: Vec<Scope>,
 }
 
 type Taken = Result<Outcome, &'static str>;
 
 impl<'c> Draft<'c> {
-    /// Nothing is set yet.
+    /// Creates an empty collector.
     pub fn new(context: Context<'c>) -> Self {
         Self {
             context,
@@ -83,7 +83,8 @@ impl<'c> Draft<'c> {
         }
     }
 
-    /// Reads an item if it is about the service, by the table or by a `[[rate_attribute]]`. `place` is its index among the findings.
+    /// Applies an item if the attribute table or a `[[rate_attribute]]` makes it a service attribute, and
+    /// otherwise returns `None`. `place` is the item's index in the results.
     pub fn take(&mut self, place: usize, item: &Item<'_>) -> Option<Outcome> {
         self.rates.source = Source {
             place,
@@ -97,7 +98,7 @@ impl<'c> Draft<'c> {
         Some(taken.unwrap_or_else(Outcome::Rejected))
     }
 
-    /// Settles what depends on several attributes, and corrects their findings.
+    /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub fn finish(self, findings: &mut [Finding<'_>]) -> Wanted {
         let mut correct = |place: usize, outcome| {
             if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
@@ -128,7 +129,8 @@ impl<'c> Draft<'c> {
         }
     }
 
-    /// `[[rate_attribute]]` replaces the table's reading, except for names and for the formats of Cisco and mpd5, which say their own direction.
+    /// Applies a matching `[[rate_attribute]]`, which overrides the attribute table. It does not apply to
+    /// policy and filter names, or to the Cisco and mpd5 formats, which contain their own direction.
     fn take_configured_rate(&mut self, item: &Item<'_>) -> Option<Taken> {
         let settings = self.context.settings.rates.iter();
         let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
@@ -148,11 +150,12 @@ impl<'c> Draft<'c> {
             Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
             Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
             Some(_) => text,
-            // Such as Class, of which a reply may have several.
+            // An attribute such as Class can occur several times, so use only values that look like a rate.
             None if matches!(item.action, Action::Session(_)) => {
                 Some(text.filter(|text| rate::is_rate_like(text))?)
             }
-            // Four bytes of an unknown attribute are an integer, unless they spell a rate.
+            // A four-byte value of an unknown attribute is an integer, unless it looks like a rate in text
+            // form.
             None => text.filter(|text| item.value.u32().is_err() || rate::is_rate_like(text)),
         };
         self.rates.source.is_configured = true;
@@ -172,7 +175,7 @@ impl<'c> Draft<'c> {
         Some(taken.map(|()| Outcome::Applied))
     }
 
-    // Long, since it has one arm for each format.
+    // This function is long because it has one match arm per format.
     fn take_known(&mut self, place: usize, item: &Item<'_>, kind: Kind) -> Taken {
         let policies = self.context.policies;
         match kind {
@@ -256,7 +259,7 @@ impl<'c> Draft<'c> {
         })
     }
 
-    /// MikroTik takes several lists, separated by commas.
+    /// Adds the configured filters from a comma-separated MikroTik address list, and ignores unknown names.
     fn optional_filters(&mut self, item: &Item<'_>) -> Taken {
         let mut outcome = Outcome::Applied;
         for name in text(item).unwrap_or_default().split(',').map(str::trim) {
@@ -268,7 +271,8 @@ impl<'c> Draft<'c> {
         Ok(outcome)
     }
 
-    /// A further policy for the same direction adds its filters, and fills what the first one leaves open.
+    /// Sets the policy for a direction. A second policy for the same direction adds its filters, and fills
+    /// the values that the first leaves unset.
     fn policy(&mut self, name: &str, direction: Direction) -> Taken {
         let first = &mut self.policies[direction as usize];
         if !first.is_empty() && first != name {
@@ -278,7 +282,7 @@ impl<'c> Draft<'c> {
         Ok(self.outcome_of(name))
     }
 
-    /// `input|output NAME`. l2tpns reads a number in place of the name as kbit/s.
+    /// Parses `input|output NAME`. As in l2tpns, a number instead of a name is a rate in kbit/s.
     fn service_policy(&mut self, arguments: &str) -> Taken {
         const WRONG: &str = "must be \"service-policy input|output NAME\"";
         let [direction, name] = arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
@@ -294,7 +298,8 @@ impl<'c> Draft<'c> {
         }
     }
 
-    /// IOS counts in bit/s and IOS XR in kbit/s, so a `[[rate_attribute]]` may give the unit.
+    /// Applies a Cisco QoS policy pair. IOS uses bit/s and IOS XR uses kbit/s, so a `[[rate_attribute]]` may
+    /// set the unit.
     fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> Taken {
         let text = text(item)?;
         if !text.contains('(') {
@@ -325,7 +330,7 @@ fn integer(item: &Item<'_>) -> Result<u64, &'static str> {
     item.value.u32().map(u64::from).map_err(|wrong| wrong.expected)
 }
 
-/// Some of these attributes may have a tag, such as ERX-Service-Activate.
+/// Returns an item's text without the tag that some attributes have, such as ERX-Service-Activate.
 fn text<'a>(item: &Item<'a>) -> Result<&'a str, &'static str> {
     let mut untagged = item.value;
     untagged.value = untagged.tagged_octets().1;

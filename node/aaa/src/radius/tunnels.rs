@@ -1,4 +1,4 @@
-//! The LNSs to which a RADIUS server wants a session switched: the tunnel attributes of RFC 2868 and Cisco's `vpdn:`
+//! Parses the next LNSs for tunnel switching from the tunnel attributes of RFC 2868 and Cisco's `vpdn:`
 //! pairs.
 //!
 //! Attributes with the same tag describe one tunnel. Untagged attributes are defaults for all tags (§3.1).
@@ -27,7 +27,7 @@ pub const VPDN_KEYS: &[&str] = &[
     "tunnel-preference",
 ];
 
-/// LNSs taken from one reply; the least preferred ones beyond that are ignored.
+/// Maximum LNSs per reply. The least preferred ones beyond this limit are ignored.
 const LNS_MAX: usize = 32;
 /// The tag of attributes that have none.
 const UNTAGGED: u8 = 0;
@@ -37,10 +37,10 @@ const NOT_IP: &str = "must be IPv4 or IPv6, the only media that sessions can be 
 const NOT_AN_ENDPOINT: &str = "must list addresses or DNS names of LNSs, each with an optional port";
 const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC 2868 §3.5) and not be empty";
 
-/// An attribute that could not be used: its index, and what it should have been.
+/// An unusable attribute: its index, and a description of the expected value.
 pub type Wrong = (usize, &'static str);
 
-/// The usable LNSs, the preferred ones first, and the attributes that could not be used.
+/// Returns the usable LNSs in order of preference, and the unusable attributes.
 pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<Wrong>) {
     let mut reply = Reply::default();
     for (place, a) in attributes.enumerate() {
@@ -143,7 +143,8 @@ impl Reply {
         self.of(tag).media.push(checked);
     }
 
-    /// As on a Cisco LAC: commas and spaces separate LNSs that share the load, and `/` starts a group of backups.
+    /// Parses an endpoint list as a Cisco LAC does: commas and spaces separate LNSs that share the load, and
+    /// `/` starts a group of backups.
     fn take_endpoints(&mut self, tag: u8, bytes: &[u8]) {
         let list = self.check(text(bytes), NOT_AN_ENDPOINT).unwrap_or_default();
         let mut endpoints = Vec::new();
@@ -184,7 +185,7 @@ impl Reply {
         self.tags.entry(tag).or_default()
     }
 
-    /// Notes the attribute as wrong if there is no value.
+    /// Returns `value`, and records the current attribute as invalid if it is `None`.
     fn check<T>(&mut self, value: Option<T>, expected: &'static str) -> Option<T> {
         let wrong = (self.place, expected);
         if value.is_none() && !self.wrong.contains(&wrong) {
@@ -195,7 +196,7 @@ impl Reply {
 
     fn finish(mut self) -> (Vec<NextLns>, Vec<Wrong>) {
         let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
-        // Untagged endpoints are tunnels of their own, unless a tag describes how to dial them.
+        // Untagged endpoints are separate tunnels, unless a tag without endpoints supplies their settings.
         let takes_endpoints = |tagged: &Tagged| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
         let untagged = (!self.tags.values().any(takes_endpoints)).then_some(&defaults);
         let tunnels = self.tags.values().chain(untagged);
@@ -249,18 +250,19 @@ fn own_or<'a, T>(own: &'a [T], defaults: &'a [T]) -> &'a [T] {
     if own.is_empty() { defaults } else { own }
 }
 
-/// The instance that belongs to endpoint attribute `index` of `count`. Servers that send no tags repeat all attributes for each LNS, so
-/// equally many instances pair up by position. Otherwise the first one applies to all.
+/// Returns the instance that belongs to endpoint attribute `index` of `count`. Servers that send no tags
+/// repeat all attributes for each LNS, so `count` instances are matched by position. Otherwise the first
+/// instance applies to all endpoints.
 fn instance<T>(instances: &[T], (index, count): (usize, usize)) -> Option<&T> {
     instances.get(if instances.len() == count { index } else { 0 })
 }
 
-/// `None` if the instance is unusable, `Some(None)` if there is none.
+/// Like [`instance`], but returns `None` if the instance is unusable and `Some(None)` if it is absent.
 fn usable<T: Clone>(instances: &[Option<T>], place: (usize, usize)) -> Option<Option<T>> {
     instance(instances, place).map_or(Some(None), |found| found.clone().map(Some))
 }
 
-/// Without the zeros and white space that servers and databases append.
+/// Decodes text, without the NULs and white space that some servers and databases append.
 fn text(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?.trim_end_matches('\0').trim();
     Some(text).filter(|text| !text.is_empty() && !text.chars().any(char::is_control))

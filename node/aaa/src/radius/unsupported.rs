@@ -5,14 +5,14 @@ use super::findings::{Finding, Outcome};
 use super::items::Item;
 use crate::attributes::{Action, Unsupported};
 
-/// The reason for a volume of 0 beside another volume, such as the low word of 4 GiB.
+/// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
 pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
 
-/// Parts of the keys with which vendors restrict a subscriber in `KEY=VALUE` attributes.
+/// Substrings that mark the key of a vendor's `KEY=VALUE` attribute as a restriction.
 const RESTRICTING_KEYS: &str = "acl access-list filter redirect url require splash logout vrf vpn-instance \
     rate bandwidth qos polic quota volume octets packets timeout";
 
-/// Rejects the attribute, unless its value asks for what the subscriber gets anyway.
+/// Rejects an unsupported attribute, unless its value restricts nothing.
 pub fn outcome(item: &Item<'_>, kind: Unsupported) -> Outcome {
     use Unsupported::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
     let text = item.value.text();
@@ -29,7 +29,7 @@ pub fn outcome(item: &Item<'_>, kind: Unsupported) -> Outcome {
     }
 }
 
-/// Whether a VRF's name stands for the main routing table.
+/// Returns whether a VRF name refers to the main routing table.
 pub fn is_main_vrf(name: &str) -> bool {
     matches!(name, "default" | "default:default")
 }
@@ -51,7 +51,7 @@ pub fn join_volumes(findings: &mut [Finding<'_>]) {
 fn is_zero(item: &Item<'_>) -> bool {
     match item.value.value {
         [0, 0, 0, 0] | b"0" => true,
-        // Juniper's limits of a service begin with a tag.
+        // Juniper's per-service limits begin with a tag.
         [1..32, 0, 0, 0] => item.value.vendor == Some(ERX),
         _ => false,
     }

@@ -1,4 +1,4 @@
-//! The reports on aggregate rates.
+//! Status reports for aggregates, the rate limits that many sessions share.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -41,6 +41,7 @@ pub struct SessionAggregate {
     pub weight: u8,
     /// While the aggregate is full downstream, the rate that it leaves to this session, in bit/s; otherwise null.
     pub share_down_bits_per_second: Option<u64>,
-    /// The same upstream.
+    /// While the aggregate is full upstream, the rate that it leaves to this session, in bit/s; otherwise
+    /// null.
     pub share_up_bits_per_second: Option<u64>,
 }

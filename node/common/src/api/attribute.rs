@@ -1,4 +1,4 @@
-//! What `holdfast status` shows of RADIUS attributes.
+//! The counts of ignored and rejected RADIUS attributes in `holdfast status`.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

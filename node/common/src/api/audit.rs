@@ -1,5 +1,5 @@
-//! The audit log: records which operator requested a subscriber's data or changed something, with the user name if the
-//! system knows it.
+//! The audit log, which records the Unix user who requested a subscriber's data or changed something through
+//! the control socket.
 
 use std::fs;
 
@@ -12,10 +12,10 @@ use crate::logging::Escaped;
 
 const LOG_TARGET: &str = "holdfast::api::audit";
 
-/// What the system has where nobody has logged in.
+/// The value of `/proc/PID/loginuid` for a process outside any login session.
 const NOBODY: u32 = u32::MAX;
 
-/// Whoever holds the other end of a connection.
+/// The user and process at the other end of a control socket connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Operator {
     uid: u32,
@@ -23,7 +23,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// As the kernel knows him.
+    /// Reads the peer credentials of the socket from the kernel.
     pub fn of(stream: &UnixStream) -> Option<Self> {
         let peer = stream.peer_cred().ok()?;
         Some(Self {
@@ -32,7 +32,7 @@ impl Operator {
         })
     }
 
-    /// His name; one who became root is named as he logged in. May wait for a directory service.
+    /// Returns the operator's login name, even after `sudo` or `su`. May block on a directory service.
     fn name(self) -> String {
         let logged_in = self.process.and_then(|pid| {
             let uid = fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?;
@@ -77,7 +77,7 @@ pub fn note(operator: Option<Operator>, request: &Request) {
         Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
-        // A node that waits for its turn repeats that request.
+        // `TakeTurn` is not logged, because a node repeats it while it waits for the restart lock.
         Request::Cluster { order }
             if !matches!(
                 order,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::types::{ApiError, Envelope, Reply, Request, VERSION};
 
-/// A node that says nothing for so long hangs.
+/// A node that does not respond for this long is considered hung.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A connection to a node.
@@ -17,37 +17,37 @@ pub struct Client {
     reader: BufReader<UnixStream>,
 }
 
-/// Why there is no answer. Each text names the socket and the remedy.
+/// The reason why a request failed. The messages name the socket and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody there.
+    /// No daemon is listening on the socket.
     #[error(
         "cannot connect to the daemon at {}; start it with \"holdfast run\", or select another control \
          socket with --socket, --config or --dev",
         .0.display()
     )]
     NoDaemon(PathBuf),
-    /// The file's mode keeps us out.
+    /// The socket's file permissions deny access.
     #[error("no permission to use the control socket {}; run this command as root or as a member of the \
         socket's group", .0.display())]
     NotAllowed(PathBuf),
-    /// It broke.
+    /// An I/O error occurred on the connection.
     #[error("the connection to {} failed: {source}", path.display())]
     Io {
-        /// Of the socket.
+        /// The path of the socket.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         source: io::Error,
     },
-    /// Another release, perhaps.
+    /// The reply cannot be parsed, possibly because the node runs another release.
     #[error("cannot parse the reply from the node at {}: {text}", path.display())]
     Protocol {
-        /// Of the socket.
+        /// The path of the socket.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The JSON error message.
         text: String,
     },
-    /// The node said no.
+    /// The node rejected the request.
     #[error(transparent)]
     Refused(#[from] ApiError),
 }
@@ -79,8 +79,8 @@ impl Client {
         })
     }
 
-    /// Sends a request and hands each reply to `take` until the last, which is not handed on. An error of `take`
-    /// (standard output was closed) ends it early.
+    /// Sends a request and passes each reply to `take`, except the final `Reply::End`. Stops early if `take`
+    /// fails, for example because standard output is closed.
     pub fn request<E: From<ClientError>>(
         &mut self,
         request: Request,
@@ -96,9 +96,10 @@ impl Client {
         }
     }
 
-    /// Waits until the node has closed the connection, as its end does; `false` if it has not after `patience`.
+    /// Waits until the node exits and thereby closes the connection. Returns `false` if the timeout
+    /// `patience` expires first.
     pub fn wait_for_end(&mut self, patience: Duration) -> bool {
-        // Without the timeout set, reading would wait for ever: then say at once that it has not ended.
+        // Without a timeout the read could block forever, so report that the node has not exited.
         if self.reader.get_ref().set_read_timeout(Some(patience)).is_err() {
             return false;
         }
@@ -116,7 +117,7 @@ impl Client {
         .map_err(|error| self.protocol(error.to_string()))?;
         line.push(b'\n');
         match self.reader.get_mut().write_all(&line) {
-            // A node that refused us has written why and closed; the reason can still be read.
+            // A node that refuses the connection writes the reason and closes. The reason can still be read.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             result => result.map_err(|source| self.io(source)),
         }

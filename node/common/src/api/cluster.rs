@@ -4,43 +4,47 @@ use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What an operator may want of a cluster. Answered by `Reply::Cluster`, with the cluster as it is then.
+/// An operator's command to the cluster. The reply is `Reply::Cluster`, with the cluster's status after the
+/// command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterOrder {
-    /// Nothing but to know.
+    /// Only report the status.
     Show,
-    /// Have the other nodes take over all groups of this one.
+    /// Move all tunnel groups of a node to the other nodes.
     Drain {
-        /// The node.
+        /// The node to drain.
         node: NodeId,
     },
-    /// Give a drained or returned node its share of the groups.
+    /// Give a drained or restarted node its share of the tunnel groups.
     Undrain {
-        /// The node.
+        /// The node that receives the groups.
         node: NodeId,
     },
-    /// Give each node that lives its share of the groups.
+    /// Distribute the tunnel groups evenly over the live nodes.
     Rebalance,
-    /// Have the turn of a node come to be restarted: its own, whichever is named, or as its leader is asked. Refused with
-    /// `ErrorCode::NotYet` while the others cannot do without it.
+    /// Acquire the cluster's restart lock for a node. On the control socket, the command always applies to
+    /// the responding node, which forwards it to the leader. It fails with `ErrorCode::NotYet` while the
+    /// cluster cannot spare the node.
     TakeTurn {
-        /// The node.
+        /// The node to restart.
         node: NodeId,
     },
     /// Restart the node as a one-member cluster. The reply comes before the restart, and only names the node.
     Promote {
-        /// Confirms that the other members are powered off. Without it, the error says what would be done.
+        /// Confirms that the other members are powered off. Without it, the command fails with a description
+        /// of what it would do.
         force: bool,
     },
-    /// Make a node a member.
+    /// Add a node to the cluster.
     Add {
-        /// The node; a `[[member]]` of the leader's configuration that runs and waits.
+        /// The node to add. It must be a `[[member]]` in the leader's configuration, and be running and
+        /// waiting to join.
         node: NodeId,
     },
-    /// Have a node be no member any more.
+    /// Remove a node from the cluster.
     Remove {
-        /// The node.
+        /// The node to remove.
         node: NodeId,
     },
 }

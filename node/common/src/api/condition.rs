@@ -21,7 +21,8 @@ pub struct Condition {
 
 macro_rules! codes {
     ($($variant:ident => $name:literal, $meaning:literal;)*) => {
-        /// The codes of this release. Reports carry them as text, because another member may know more of them.
+        /// The condition codes of this release. Reports carry codes as text, because another member's release
+        /// may have more of them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ConditionCode {
             $(#[doc = $meaning] $variant,)*
@@ -91,12 +92,12 @@ codes! {
 }
 
 impl ConditionCode {
-    /// A condition of this kind.
+    /// Creates a condition with this code.
     pub fn with(self, text: impl Into<String>) -> Condition {
         self.about("", text)
     }
 
-    /// A condition of this kind that concerns one of several things.
+    /// Creates a condition with this code for a specific subject, such as a pool or a member.
     pub fn about(self, subject: impl ToString, text: impl Into<String>) -> Condition {
         Condition {
             code: self.name().to_owned(),
@@ -108,7 +109,8 @@ impl ConditionCode {
 }
 
 impl Condition {
-    /// What stays the same for as long as the problem lasts. The text may contain changing figures.
+    /// Returns a key that is stable while the problem lasts. It excludes the text, which may contain changing
+    /// numbers.
     pub fn identity(&self) -> (u64, String, String) {
         (self.node, self.code.clone(), self.subject.clone())
     }

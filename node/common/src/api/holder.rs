@@ -1,4 +1,5 @@
-//! The report for `holdfast why ADDRESS --at TIME`.
+//! The report of `holdfast why ADDRESS --at TIME`, which shows the subscribers that held an IP address at a
+//! given time.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

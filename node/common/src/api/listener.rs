@@ -15,7 +15,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 64;
 
-/// A bound socket. Its file goes when this is dropped, if it is still ours.
+/// A bound control socket. Dropping it removes the socket file, unless another process has replaced the file.
 #[derive(Debug)]
 pub struct Listener {
     socket: UnixListener,
@@ -24,48 +24,49 @@ pub struct Listener {
     identity: (u64, u64),
 }
 
-/// Why there is no socket. Each text names the path and the remedy.
+/// The reason why the control socket cannot be bound. The messages name the path and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// A daemon lives there.
+    /// Another daemon is listening on the path.
     #[error("another Holdfast daemon is listening on {}; stop it, or set a different api.socket for this \
         node", .0.display())]
     InUse(PathBuf),
-    /// Something else lies there, and it is not ours to delete.
+    /// The path exists and is not a socket, so it must not be deleted.
     #[error("{} exists and is not a socket; remove it, or set a different api.socket", .0.display())]
     NotASocket(PathBuf),
-    /// Nobody could be in it.
+    /// The configured group does not exist.
     #[error(
         "the group \"{0}\" (api.group) does not exist; create it with \"groupadd --system {0}\", or set a \
          different group"
     )]
     NoGroup(String),
-    /// Only root, or who is in the group, may do this.
+    /// Changing the socket's group failed. Only root or a member of the group may do that.
     #[error("cannot change the group of {} to \"{group}\" (api.group): {source}; run the daemon as root or \
         as a member of that group", path.display())]
     Group {
-        /// Its name.
+        /// The name of the group.
         group: String,
-        /// Of the socket.
+        /// The path of the socket.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         source: io::Error,
     },
-    /// The system refused.
+    /// Another system call failed.
     #[error("cannot {action} {}: {source}; check that the directory exists and is writable, or set a \
         different api.socket", path.display())]
     System {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// Of the socket or its folder.
+        /// The path of the socket or its directory.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         source: io::Error,
     },
 }
 
 impl Listener {
-    /// Binds `path` with the file mode `mode`; creates its folder, and removes a socket that nobody listens on.
+    /// Binds `path` with the file mode `mode`. Creates the directory and removes a stale socket, if
+    /// necessary.
     pub fn bind(path: &Path, mode: u32) -> Result<Self, BindError> {
         let failed = |action| {
             move |source| BindError::System {
@@ -76,19 +77,19 @@ impl Listener {
         };
         if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
             fs::create_dir_all(folder).map_err(failed("create the directory for"))?;
-            // Who may open the socket has to get to it.
+            // If the group may open the socket, it also needs access to the directory.
             let folder_mode = if mode & 0o060 == 0 { 0o700 } else { 0o750 };
             fs::set_permissions(folder, fs::Permissions::from_mode(folder_mode))
                 .map_err(failed("set the mode of the directory for"))?;
         }
         remove_stale(path)?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed("open"))?;
-        // The file takes over the descriptor's mode, so there is no moment at which strangers may connect.
+        // The file inherits the descriptor's mode, so other users cannot connect even briefly.
         fchmod(socket.as_fd(), Mode::from_bits_truncate(mode))
             .map_err(|errno| failed("set the mode of")(errno.into()))?;
         let address = SockAddr::unix(path).map_err(failed("bind"))?;
         socket.bind(&address).map_err(failed("bind"))?;
-        // The umask may have taken the group's rights away.
+        // The umask may have removed the group's permissions.
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed("set the mode of"))?;
         socket.listen(BACKLOG).map_err(failed("listen on"))?;
         socket.set_nonblocking(true).map_err(failed("open"))?;
@@ -100,7 +101,8 @@ impl Listener {
         })
     }
 
-    /// Gives the socket to the group of this name, and its folder where nobody but the daemon's own group may enter that.
+    /// Changes the socket's group. Also changes the directory's group, if only the daemon's own group can
+    /// enter the directory.
     pub fn give_to(&self, group: &str) -> Result<(), BindError> {
         let failed = |source| BindError::Group {
             group: group.to_owned(),
@@ -118,12 +120,12 @@ impl Listener {
         chown(&self.path, None, Some(gid)).map_err(failed)
     }
 
-    /// Where it is bound.
+    /// Returns the path of the socket.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A second handle on the same socket, non-blocking.
+    /// Returns a non-blocking duplicate of the socket.
     pub(super) fn handle(&self) -> io::Result<UnixListener> {
         self.socket.try_clone()
     }
@@ -133,13 +135,13 @@ impl Drop for Listener {
     fn drop(&mut self) {
         let ours = |file: &fs::Metadata| (file.dev(), file.ino()) == self.identity;
         if fs::symlink_metadata(&self.path).is_ok_and(|file| ours(&file)) {
-            // Nothing is lost if it stays: the next start finds it stale.
+            // A failure is harmless, because the next start removes the stale socket.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// The number of the group of this name.
+/// Looks up a Unix group ID by name.
 pub fn group_id(group: &str) -> Result<u32, BindError> {
     let found = Group::from_name(group).ok().flatten();
     let found = found.ok_or_else(|| BindError::NoGroup(group.to_owned()))?;
@@ -165,7 +167,7 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
             fs::remove_file(path).map_err(failed("remove the stale socket"))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // A full backlog or no right to connect: somebody is there.
+        // A full backlog or a permission error also means that the socket is in use.
         Ok(_) | Err(_) => Err(BindError::InUse(path.to_owned())),
     }
 }
@@ -196,7 +198,7 @@ mod tests {
         let path = folder.path().join("run/h.sock");
         let listener = Listener::bind(&path, 0o660).expect("bound");
         let own = nix::unistd::getegid();
-        // Root can give it to any group, others to their own.
+        // Root can choose any group, and other users only their own.
         let gid = if nix::unistd::geteuid().is_root() {
             1.into()
         } else {

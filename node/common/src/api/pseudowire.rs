@@ -1,4 +1,4 @@
-//! What `holdfast pseudowires` shows.
+//! The Ethernet pseudowire report of `holdfast pseudowires`.
 
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ pub struct EthernetInfo {
 }
 
 impl EthernetInfo {
-    /// Whether it forwards frames.
+    /// Returns whether the pseudowire forwards frames.
     pub fn is_up(&self) -> bool {
         self.state == "up"
     }

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use super::Target;
 
-/// Whose series is wanted.
+/// The line or LAC whose time series is requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Subject {
@@ -13,8 +13,9 @@ pub enum Subject {
     Session(Target),
     /// A `[[lac]]` by its name, or a connected LAC by its host name or address.
     Lac(String),
-    /// A line of a user, whether it is online or not. `line` is the first of its site name, circuit ID, remote ID and
-    /// calling number that is not empty. Without it, the line that was measured last is meant, under any ID that it has had.
+    /// A user's line, online or not. `line` is the first non-empty value among the site name, circuit ID,
+    /// remote ID and calling number. `None` selects the most recently measured line, under any ID that it has
+    /// had.
     Line { user: String, line: Option<String> },
 }
 
@@ -153,7 +154,7 @@ pub struct WorstLine {
 }
 
 impl Measurement {
-    /// Consecutive periods as one.
+    /// Merges consecutive periods into one measurement.
     pub fn sum(periods: &[Self]) -> Self {
         let total = |of: fn(&Self) -> u64| periods.iter().map(of).fold(0, u64::saturating_add);
         let highest = |of: fn(&Self) -> Option<u64>| periods.iter().filter_map(of).max();
@@ -178,7 +179,7 @@ impl Measurement {
         }
     }
 
-    /// `None` without probes.
+    /// Returns the packet loss in percent, or `None` if there were no probes.
     pub fn loss_percent(&self) -> Option<f64> {
         (self.probes > 0).then(|| 100.0 * self.lost as f64 / self.probes as f64)
     }

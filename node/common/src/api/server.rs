@@ -30,39 +30,42 @@ use crate::metrics::{Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
-/// Connections at once; one more is told so and closed.
+/// Maximum number of concurrent connections. Further connections get an error and are closed.
 pub const MAX_CONNECTIONS: usize = 32;
-/// Octets of a request line.
+/// Maximum length of a request line, in bytes.
 pub const MAX_REQUEST: u64 = 16 * 1024;
-/// Items asked of the backend at once.
+/// Number of items fetched from the backend at a time.
 pub const PAGE: usize = 512;
-/// A client that sends nothing, or takes nothing, for so long is dropped.
+/// A client that sends or reads nothing for this long is disconnected.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two lines of a trace.
+/// An idle trace sends an empty line at this interval.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
-/// A trace ends after so many lines.
+/// Maximum number of lines in one trace.
 const TRACE_LINES_MAX: u64 = 100_000;
-/// A client that asked for the end waits for it on its open connection; ending 100,000 sessions takes a while.
+/// The idle timeout after a shutdown request. The client keeps its connection open until the process exits,
+/// and disconnecting 100,000 sessions takes a while.
 const PATIENCE_AT_THE_END: Duration = Duration::from_secs(3600);
 
-/// What the node answers. Called on the API's own runtime; a slow answer delays its connection alone.
+/// The node's handlers for control socket requests. They run on the API's own runtime, so a slow handler
+/// delays only its own connection.
 pub trait Backend: Send + Sync + 'static {
-    /// The whole report; `counters` asks for every counter too.
+    /// Returns the status report, including all counters if `counters` is set.
     fn status(&self, counters: bool) -> impl Future<Output = Result<StatusReport, ApiError>> + Send;
 
-    /// All lines of our own.
+    /// Lists all site-to-site tunnels.
     fn sites(&self) -> impl Future<Output = Result<Vec<SiteInfo>, ApiError>> + Send;
-    /// All Ethernet pseudowires.
+    /// Lists all Ethernet pseudowires.
     fn pseudowires(&self) -> impl Future<Output = Result<Vec<EthernetInfo>, ApiError>> + Send;
 
-    /// Up to `limit` tunnels in the order of their ids, from just after `after`.
+    /// Returns up to `limit` tunnels, ordered by ID and starting after the cursor `after`.
     fn tunnels(
         &self,
         after: Option<Target>,
         limit: usize,
     ) -> impl Future<Output = Result<Page<TunnelInfo>, ApiError>> + Send;
 
-    /// Up to `limit` sessions in the order of their ids, from just after `after`; of one user, or of all.
+    /// Returns up to `limit` sessions of `user` or of all users, ordered by ID and starting after the cursor
+    /// `after`.
     fn sessions(
         &self,
         user: Option<&str>,
@@ -70,30 +73,31 @@ pub trait Backend: Send + Sync + 'static {
         limit: usize,
     ) -> impl Future<Output = Result<Page<SessionInfo>, ApiError>> + Send;
 
-    /// The sessions of somebody.
+    /// Returns the sessions that match the search text `who`.
     fn find(&self, who: &str) -> impl Future<Output = Result<Vec<SessionInfo>, ApiError>> + Send;
 
-    /// All that is known of somebody.
+    /// Returns the `holdfast why` report for the subscribers that match the search text `who`.
     fn why(&self, who: &str, all: bool) -> impl Future<Output = Result<WhyReport, ApiError>> + Send;
 
-    /// Which subscriber had an address at a time.
+    /// Returns the subscribers that held an address at a given time.
     fn holder(
         &self,
         address: IpAddr,
         at_unix_s: u64,
     ) -> impl Future<Output = Result<HolderReport, ApiError>> + Send;
 
-    /// The measurements of the last `seconds`.
+    /// Returns the measurements of a line or LAC for the last `seconds`.
     fn series(
         &self,
         of: Subject,
         seconds: u64,
     ) -> impl Future<Output = Result<SeriesReport, ApiError>> + Send;
 
-    /// All LACs that have a tunnel.
+    /// Lists all LACs that have a tunnel.
     fn lacs(&self) -> impl Future<Output = Result<Vec<LacInfo>, ApiError>> + Send;
 
-    /// What is said of somebody from now on, for so long; with his own packets or without.
+    /// Traces the subscribers that match `who` for the duration `time`, optionally including their data
+    /// packets.
     fn trace(
         &self,
         who: &str,
@@ -101,23 +105,23 @@ pub trait Backend: Send + Sync + 'static {
         with_packets: bool,
     ) -> impl Future<Output = Result<mpsc::Receiver<TraceLine>, ApiError>> + Send;
 
-    /// Deletes what is kept of a user; answers with [`Reply::Forgotten`].
+    /// Deletes a user's stored data, and returns [`Reply::Forgotten`].
     fn forget(&self, user: &str) -> impl Future<Output = Result<Reply, ApiError>> + Send;
 
-    /// Begins to end a tunnel or a session; answers with how many sessions that ends.
+    /// Starts disconnecting a tunnel or a session, and returns the number of affected sessions.
     fn disconnect(&self, id: Target) -> impl Future<Output = Result<u64, ApiError>> + Send;
 
-    /// Begins to stop the process, and answers with how many sessions that ends or keeps. The client waits for
-    /// the connection to close, which the end of the process does.
+    /// Starts the shutdown, and returns the number of sessions that are disconnected or kept. The client then
+    /// waits for the connection to close when the process exits.
     fn shutdown(&self, disconnect: bool) -> impl Future<Output = Result<u64, ApiError>> + Send;
 
-    /// Reads the configuration again.
+    /// Reloads the configuration.
     fn reload(&self) -> impl Future<Output = Result<ReloadReport, ApiError>> + Send;
 
-    /// Carries out an order for the cluster, and says how that is then.
+    /// Runs a cluster command, and returns the resulting cluster status.
     fn cluster(&self, order: ClusterOrder) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
-    /// Forgets on all members that a network is shared.
+    /// Removes a network from the list of shared networks on all members.
     fn clear_shared_network(
         &self,
         network: ipnet::Ipv4Net,
@@ -132,18 +136,18 @@ pub trait Backend: Send + Sync + 'static {
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
-    /// Has no member take a certificate any more, named by its SHA-256, which was made for `node`.
+    /// Revokes a certificate of `node` on all members. `certificate` is its SHA-256 fingerprint.
     fn revoke(
         &self,
         certificate: &str,
         node: NodeId,
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
-    /// Has an actor panic, where the process was started for that.
+    /// Injects a fault, if the process was started with fault injection enabled.
     fn inject(&self, fault: Fault) -> impl Future<Output = Result<(), ApiError>> + Send;
 }
 
-/// Serves until it is dropped. To be awaited on a tokio runtime with IO and time.
+/// Serves the control socket until the future is dropped. Requires a tokio runtime with I/O and timers.
 pub async fn serve<B: Backend>(
     listener: &Listener,
     backend: Arc<B>,
@@ -156,7 +160,7 @@ pub async fn serve<B: Backend>(
         let stream = match socket.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                // Out of descriptors, most likely: they come back, and the backlog keeps who is waiting.
+                // The process is probably out of file descriptors. Retry later; clients wait in the backlog.
                 tracing::warn!(target: LOG_TARGET, %error, "cannot accept a connection on the control socket");
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
@@ -173,7 +177,7 @@ pub async fn serve<B: Backend>(
         );
         let (backend, metrics, places) = (Arc::clone(&backend), Arc::clone(&metrics), Arc::clone(&places));
         tokio::spawn(async move {
-            // A client that goes away in the middle (`| head`) is no news.
+            // Clients often disconnect early, for example with `| head`.
             if let Err(error) = converse(stream, &*backend).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
             }
@@ -192,7 +196,7 @@ async fn refuse(stream: UnixStream) {
         "too many clients: {MAX_CONNECTIONS} connections are open on the control socket; try again later"
     );
     let mut writer = Writer::new(writer);
-    // The client may have gone; there is nobody else to tell.
+    // Ignore errors, because the client may already have disconnected.
     let _ = writer
         .send(&Reply::Error(ApiError::new(ErrorCode::Unavailable, message)))
         .await;
@@ -240,7 +244,7 @@ fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     if oversized {
         return Err(bad(format!("a request can be at most {MAX_REQUEST} bytes long")));
     }
-    // The version first: a request of another one need not have our shape.
+    // Check the version first, because a request of another version may have a different structure.
     #[derive(serde::Deserialize)]
     struct Version {
         version: u32,
@@ -258,7 +262,7 @@ fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     Ok(envelope.request)
 }
 
-/// Sends a list that is known in full.
+/// Sends a complete list, one reply per item.
 async fn stream_all<T>(
     items: Result<Vec<T>, ApiError>,
     reply: fn(Box<T>) -> Reply,
@@ -275,7 +279,7 @@ async fn stream_all<T>(
     Ok(Ok(count))
 }
 
-/// Sends the replies but for the last line, and says how many there were.
+/// Sends all replies to a request except the final `End` or `Error`, and returns their number.
 async fn answer<B: Backend>(
     request: Request,
     backend: &B,
@@ -372,7 +376,7 @@ where
             writer.send(&reply(item)).await?;
             count += 1;
         }
-        // Ids must rise, or a mistaken backend would keep us here for ever.
+        // The cursor must advance, or a faulty backend would cause an endless loop.
         if next.is_none() || next <= after {
             return Ok(Ok(count));
         }
@@ -380,7 +384,7 @@ where
     }
 }
 
-/// Lines out, each within [`PATIENCE`].
+/// Writes replies as JSON lines. Each write must finish within [`PATIENCE`].
 struct Writer {
     inner: BufWriter<OwnedWriteHalf>,
     line: Vec<u8>,
@@ -401,7 +405,8 @@ impl Writer {
         timeout(PATIENCE, self.inner.write_all(&self.line)).await?
     }
 
-    /// Sends lines as they come, and something at least every few seconds, which shows whether anybody still listens.
+    /// Sends trace lines as they arrive. While the trace is idle, sends keepalives to detect a disconnected
+    /// client.
     async fn stream(&mut self, mut lines: mpsc::Receiver<TraceLine>) -> io::Result<u64> {
         for count in 0.. {
             let line = match timeout(SIGN_OF_LIFE, lines.recv()).await {

@@ -153,7 +153,8 @@ pub struct SessionInfo {
     /// Present if the upstream rate limit follows the line. `rate_up_bits_per_second` is then the result for full-size packets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_limit_up: Option<LineLimit>,
-    /// The same downstream.
+    /// Present if the downstream rate limit follows the line. `rate_down_bits_per_second` is then the result
+    /// for full-size packets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_limit_down: Option<LineLimit>,
     /// The aggregate rates that the session counts towards. Absent if there are none.
@@ -219,16 +220,16 @@ pub struct SessionInfo {
 /// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into `lns::kind::SessionKind` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportedKind {
-    /// A subscriber whose PPP ends here.
+    /// A subscriber whose PPP session terminates on this LNS.
     Terminated,
-    /// A subscriber whose PPP ends at another LNS.
+    /// A subscriber whose session is switched to another LNS.
     Switched,
     /// A site-to-site link.
     Site,
 }
 
 impl SessionInfo {
-    /// Decodes `site` and `onward`.
+    /// Derives the kind of session from the fields `site` and `onward`.
     pub fn kind(&self) -> ReportedKind {
         match (self.site.is_empty(), self.onward.is_empty()) {
             (true, true) => ReportedKind::Terminated,

@@ -1,4 +1,4 @@
-//! What `holdfast sites` shows.
+//! The site-to-site tunnel report of `holdfast sites`.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

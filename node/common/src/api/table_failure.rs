@@ -22,7 +22,7 @@ pub struct TableFailure {
 }
 
 impl TableFailure {
-    /// What the operator can do.
+    /// Returns the recovery instructions for the operator.
     pub fn remedy(&self) -> String {
         if !self.panic {
             return "Fix the cause and restart the node".into();

@@ -15,7 +15,7 @@ use super::server::{MAX_CONNECTIONS, MAX_REQUEST};
 use super::*;
 use crate::metrics::{Limit, Metrics};
 
-/// As many as the largest node.
+/// The number of sessions on a large node.
 const SESSIONS: u32 = 100_000;
 const PER_TUNNEL: u32 = 1000;
 
@@ -153,7 +153,7 @@ impl Backend for Fake {
     }
 }
 
-/// A server on a thread of its own; it ends with the test.
+/// A server that runs on its own thread until it is dropped.
 struct Server {
     folder: tempfile::TempDir,
     metrics: Arc<Metrics>,
@@ -209,7 +209,7 @@ fn replies(client: &mut Client, request: Request) -> Result<Vec<Reply>, ClientEr
     Ok(replies)
 }
 
-/// Sends octets as they are and reads until the server closes.
+/// Sends raw bytes, and reads until the server closes the connection.
 fn raw(server: &Server, octets: &[u8]) -> String {
     let mut stream = UnixStream::connect(server.path()).expect("connected");
     stream

@@ -24,15 +24,14 @@ pub use super::status::{
 };
 use super::why::{TraceLine, WhyReport};
 
-/// Version of everything in this file.
+/// The version of the control socket protocol.
 pub const VERSION: u32 = 1;
 
-/// One line from the client.
+/// A request with its protocol version, which the client sends as one JSON line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     /// [`VERSION`] of the sender.
     pub version: u32,
-    /// What is wanted.
     #[serde(flatten)]
     pub request: Request,
 }
@@ -123,9 +122,10 @@ pub enum Request {
     },
     /// Finalizes an upgrade, also on a standalone node. Answered by [`Reply::Finalized`].
     Finalize,
-    /// Forgets on all members that a network is shared. Answered by [`Reply::SharedNetworkCleared`].
+    /// Removes a network from the list of shared networks on all members. Answered by
+    /// [`Reply::SharedNetworkCleared`].
     ClearSharedNetwork {
-        /// As `holdfast status` lists it.
+        /// The network, as listed by `holdfast status`.
         network: ipnet::Ipv4Net,
     },
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
@@ -144,15 +144,15 @@ pub enum Request {
     },
 }
 
-/// What [`Request::Inject`] makes go wrong.
+/// A fault that [`Request::Inject`] can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// The root actor of a shard panics, by its index.
+    /// The root actor of the shard with this index panics.
     ShardPanic(u32),
     /// The actor of a tunnel or of a session panics.
     ActorPanic(Target),
-    /// The pools take an address for free that the table knows to be in use, and hand it out again.
+    /// The pools treat this address as free and assign it again, although it is in use in the session table.
     ForgetAddress(Ipv4Addr),
 }
 
@@ -285,7 +285,6 @@ pub struct ReloadReport {
 }
 
 impl ApiError {
-    /// An error of a kind.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -295,7 +294,7 @@ impl ApiError {
 }
 
 impl Target {
-    /// A session by the IDs in a report. `None` if one of them is 0.
+    /// Creates a session target from the IDs in a report. Returns `None` if either ID is 0.
     pub fn session(tunnel_id: u16, session_id: u16) -> Option<Self> {
         Some(Self::Session(
             TunnelId::new(tunnel_id)?,

@@ -1,7 +1,7 @@
-//! Standard error of a long-running process, which must never wait for the reader of its log.
+//! Non-blocking log output to standard error, so that the daemon never waits for the reader of its log.
 //!
-//! After [`detach`], lines go into a bounded queue, and one thread writes them. If journald hangs or the log's disk stalls, only that thread
-//! blocks, and further lines are dropped and counted.
+//! After [`detach`], lines go into a bounded queue, and one thread writes them. If journald hangs or the
+//! log's disk stalls, only that thread blocks, and further lines are dropped and counted.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 
 const LOG_TARGET: &str = "holdfast::logging::stderr";
 
-/// Bytes that may wait for the reader: about 20,000 lines.
+/// Capacity of the queue in bytes, which is about 20,000 lines.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an exiting process waits for the reader.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ impl Write for Stderr {
     }
 }
 
-/// Writes one line. A closed log is no reason to fail.
+/// Writes one line, ignoring errors such as a closed standard error.
 pub fn line(text: impl std::fmt::Display) {
     let _ = Stderr.write_all(format!("{text}\n").as_bytes());
 }
@@ -68,7 +68,7 @@ pub fn detach() {
     });
 }
 
-/// When it is dropped, it waits briefly until the queue has been written.
+/// A guard that, when dropped, waits briefly for the queued lines to be written.
 #[derive(Debug)]
 pub struct FlushOnExit;
 
@@ -91,7 +91,7 @@ struct Queue {
 
 struct Waiting {
     lines: VecDeque<Vec<u8>>,
-    /// Includes the line that is being written.
+    /// The total size of the pending lines, including the line that is being written.
     bytes: usize,
 }
 

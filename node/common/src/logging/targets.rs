@@ -89,7 +89,7 @@ mod tests {
         assert!(!logs_debug("holdfast::actors=debug,holdfast::table=warn", thread));
     }
 
-    /// What `work` logs at the level `info`.
+    /// Returns the log output of `work` at the level `info`.
     fn logged(format: LogFormat, colours: bool, work: impl FnOnce(&LogControl)) -> String {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let writer = Arc::new(file.reopen().expect("the same file"));

@@ -2,22 +2,22 @@
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $variant:ident => $name:literal, $help:literal;)*) => {
-        /// A counter of the control side; it only ever rises.
+        /// A monotonic counter of the control plane.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Counter {
             $(#[doc = $help] $variant,)*
         }
 
         impl Counter {
-            /// All of them, in the order of the table.
+            /// All counters, in the order of their definition.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// As shown by `holdfast status --counters`.
+            /// Returns the name that `holdfast status --counters` shows.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// What is counted.
+            /// Returns the description of the counter.
             pub const fn help(self) -> &'static str {
                 match self { $(Self::$variant => $help,)* }
             }

@@ -2,27 +2,27 @@
 
 macro_rules! limits {
     ($($variant:ident => $name:literal, $unit:literal, $help:literal;)*) => {
-        /// A bound on the control side: what it is now, and how often it was reached.
+        /// A limit of the control plane, for which the current usage and the number of hits are recorded.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Limit {
             $(#[doc = $help] $variant,)*
         }
 
         impl Limit {
-            /// All of them, in the order of the table.
+            /// All limits, in the order of their definition.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// As shown by `holdfast status --counters`.
+            /// Returns the name that `holdfast status --counters` shows.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// Of the value and of the current figure.
+            /// Returns the unit of the limit and of its current usage.
             pub const fn unit(self) -> &'static str {
                 match self { $(Self::$variant => $unit,)* }
             }
 
-            /// What happens at the bound.
+            /// Returns a description of what happens when the limit is reached.
             pub const fn help(self) -> &'static str {
                 match self { $(Self::$variant => $help,)* }
             }

@@ -1,6 +1,7 @@
-//! When the drop counters of each session last grew, so that an old drop is not taken for a current fault.
+//! Tracks when each session last dropped packets, so that an old drop is not reported as a current fault.
 //!
-//! The packet path records no times. Instead the counters are sampled, and a time is as exact as the sampling interval.
+//! The packet path records no times. Instead the counters are sampled, so a time is only as precise as the
+//! sampling interval.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::dataplane::{DropReason, SessionTotals};
 pub struct Dropped {
     pub reason: DropReason,
     pub packets: u64,
-    /// The first sample that had this count, as time since boot.
+    /// The time since boot of the first sample that had this count.
     pub last: Duration,
 }
 
@@ -49,7 +50,7 @@ impl DropTimes {
         dropped
     }
 
-    /// Forgets the sessions that have ended.
+    /// Removes the sessions that have ended.
     pub fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
         self.0.retain(|session, _| is_there(*session));
     }

@@ -12,21 +12,21 @@ const AVP_HEADER: usize = 6;
 /// Cisco's AVPs for the cookie and the digest.
 const CISCO_SECRETS: [u16; 2] = [5, 12];
 
-/// What of a call its control message says.
+/// An L2TP control message, decoded and redacted for a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Call {
-    /// Such as `ICRQ for 0301234567`; `None`: it only acknowledges.
+    /// A summary such as `ICRQ: from 0301234567`, or `None` for a pure acknowledgement.
     pub text: Option<String>,
     /// Calling Number AVP.
     pub calling_number: Vec<u8>,
     /// Host Name AVP.
     pub host_name: Vec<u8>,
-    /// The message, with nothing in place of what is hidden or proves something.
+    /// The datagram, with hidden and secret AVP values replaced by asterisks.
     pub datagram: Vec<u8>,
 }
 
 impl Call {
-    /// Reads a control message with a header of the usual form.
+    /// Decodes a control message that has the standard 12-octet header.
     pub fn read(datagram: &[u8]) -> Self {
         let mut call = Self {
             datagram: datagram.to_vec(),
@@ -41,7 +41,7 @@ impl Call {
                 .get(at + AVP_HEADER..at + length)
                 .filter(|_| length >= AVP_HEADER)
             else {
-                // Nobody knows what the rest is.
+                // The rest cannot be parsed and may contain secrets.
                 call.datagram[at..].fill(b'*');
                 break;
             };
@@ -143,7 +143,7 @@ fn avp(number: u16, value: &[u8]) -> Option<String> {
     })
 }
 
-/// A PPP frame as a data message of this tunnel and session.
+/// Wraps a PPP frame in an L2TP data message for this tunnel and session.
 pub fn data_message(tunnel: u16, session: u16, frame: &[u8]) -> Vec<u8> {
     const VERSION: [u8; 2] = [0, 2];
     [&VERSION[..], &tunnel.to_be_bytes(), &session.to_be_bytes(), frame].concat()

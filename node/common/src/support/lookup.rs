@@ -1,8 +1,10 @@
-//! Rules out the calls that cannot match a search text, without decoding them or comparing their texts.
+//! Bloom filters that speed up subscriber searches by skipping calls that cannot match, without decoding
+//! them.
 //!
-//! An index keeps the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. The same set has all fragments of four
-//! bytes of their texts, for searches by a part. A [`Sieve`] then looks for the text in the stored bytes. Both may let too much
-//! through, and [`Who::matches`] decides. Neither loses a match.
+//! An index stores the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. For substring
+//! searches, the set also has all four-byte fragments of the calls' texts. A [`Sieve`] then scans the encoded
+//! records for the text. Both steps can have false positives, which [`Who::matches`] removes, but no false
+//! negatives.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -17,7 +19,7 @@ use crate::names;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term(u64);
 
-/// Keeps equal texts with different meanings apart.
+/// Part of the hash, so that equal texts of different kinds give different terms.
 #[derive(Clone, Copy)]
 enum Kind {
     Name = 1,
@@ -28,12 +30,12 @@ enum Kind {
 }
 
 impl Term {
-    /// That of the calls from this line that sent no user name.
+    /// Returns the term for calls from this line that sent no user name.
     pub fn unnamed(line: LineIds<'_>) -> Self {
         Self::of(Kind::Unnamed, &line.all().concat())
     }
 
-    /// That of a user or a site.
+    /// Returns the term for a user name or site name.
     pub fn name(name: &[u8]) -> Self {
         Self::folded(Kind::Name, name, names::folded)
     }
@@ -42,7 +44,8 @@ impl Term {
         Self::folded(Kind::Whole, text.trim_ascii(), fold)
     }
 
-    /// Two ways to write a number differ only in their beginning.
+    /// Returns the term for a telephone number. It uses only the last digits, because notations differ in
+    /// their prefix.
     fn number(digits: &[u8]) -> Self {
         Self::of(Kind::Number, last_digits(digits))
     }
@@ -58,7 +61,7 @@ impl Term {
         }
     }
 
-    /// FNV-1a, which ignores the case of ASCII letters here, and a final mix so that all bits depend on the last bytes.
+    /// Hashes with FNV-1a, ignoring ASCII case. A final mixing step makes all bits depend on the last bytes.
     fn of(kind: Kind, bytes: &[u8]) -> Self {
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         let start = step(0xcbf2_9ce4_8422_2325, kind as u8);
@@ -67,7 +70,7 @@ impl Term {
         Self(hash ^ hash >> 32)
     }
 
-    /// Its word in a set of so many, and its bits in that word.
+    /// Returns the term's word index and bit mask in a Bloom filter of `words` words.
     fn place(self, words: usize) -> (usize, u64) {
         let bits = (0..5).fold(0, |bits, at| bits | 1 << (self.0 >> (6 * at) & 63));
         ((((self.0 >> 32) * words as u64) >> 32) as usize, bits)
@@ -90,15 +93,15 @@ impl Fragment {
         text.array_windows().map(hash)
     }
 
-    /// Its word in a set of so many, and its bit in that word.
+    /// Returns the fragment's word index and bit mask in a Bloom filter of `words` words.
     fn place(self, words: usize) -> (usize, u64) {
         let bit = ((u64::from(self.0) * 64 * words as u64) >> 32) as usize;
         (bit / 64, 1 << (bit % 64))
     }
 }
 
-/// Two Bloom filters. The first claims about 1 % of the terms that it does not have, and the second up to a third of the
-/// fragments. A set without words may contain anything.
+/// Two Bloom filters, with a false positive rate of about 1 % for terms and up to a third for fragments. A
+/// filter of size zero matches everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TermSet<Terms, Fragments> {
     terms: Terms,
@@ -114,13 +117,13 @@ const TERMS_PER_WORD: usize = 5;
 const BLOCK_FRAGMENT_WORDS: usize = 256;
 
 impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
-    /// `false` if none of these terms was added.
+    /// Returns whether any of these terms may have been added.
     pub fn may_contain(&self, terms: &[Term]) -> bool {
         let words = self.terms.as_ref();
         terms.iter().any(|term| is_set(words, term.place(words.len())))
     }
 
-    /// `false` if one of these fragments was not added.
+    /// Returns whether all of these fragments may have been added.
     fn may_contain_all(&self, fragments: &[Fragment]) -> bool {
         let words = self.fragments.as_ref();
         fragments
@@ -128,7 +131,7 @@ impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
             .all(|fragment| is_set(words, fragment.place(words.len())))
     }
 
-    /// The memory that it takes.
+    /// Returns the size of both filters, in bytes.
     pub fn bytes(&self) -> usize {
         size_of_val(self.terms.as_ref()) + size_of_val(self.fragments.as_ref())
     }
@@ -182,7 +185,7 @@ impl BlockTermsBuilder {
         add_fragments(&mut self.fragments, call);
     }
 
-    /// A set of the size that the terms need.
+    /// Builds a set whose size fits the number of distinct terms.
     pub fn build(mut self) -> BlockTerms {
         self.terms.sort_unstable();
         self.terms.dedup();
@@ -212,12 +215,12 @@ impl Identity<'_> {
     }
 }
 
-/// Which calls must be compared with a search text.
+/// An index query, which selects the calls that must be compared with a search text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// Those that have one of these terms.
+    /// The calls that have at least one of these terms.
     AnyOf(Vec<Term>),
-    /// Those that have all fragments of one of these texts.
+    /// The calls that have all fragments of at least one of these texts.
     Parts(Vec<Vec<Fragment>>),
     All,
 }
@@ -239,13 +242,13 @@ impl Lookup {
 }
 
 impl Who {
-    /// How to find the calls that match exactly this well.
+    /// Returns the index query that finds the calls with this match quality.
     pub fn lookup(&self, quality: Match) -> Lookup {
         let is_loose = !self.is_exact && self.net.is_none();
         let whole = Term::whole(&self.name);
         let terms = match (quality, &self.line, self.net) {
             (Match::Number | Match::Part, ..) if !is_loose => Vec::new(),
-            // Thousands of lines may share a login.
+            // Search by the line ID, because thousands of lines may share a login.
             (_, Some(line), _) if !line.is_empty() => vec![Term::whole(line)],
             (Match::Name, ..) => vec![Term::name(&self.name)],
             (Match::Whole, _, None) => vec![whole],
@@ -254,7 +257,7 @@ impl Who {
                 None => return Lookup::All,
             },
             (Match::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
-            // Other letters than ASCII may change their bytes with their case.
+            // The index ignores only ASCII case, so it cannot be used for other letters.
             (Match::Part, ..) if !self.folded.is_ascii() => return Lookup::All,
             (Match::Part, ..) => {
                 let parts = [&self.folded].into_iter().chain(&self.number);
@@ -264,10 +267,10 @@ impl Who {
         Lookup::AnyOf(terms)
     }
 
-    /// Passes the stored bytes of every call that matches.
+    /// Returns a prefilter that accepts the encoded record of every matching call.
     pub fn sieve(&self) -> Sieve {
         match &self.number {
-            // Addresses are not stored as text, and other letters than ASCII may change their bytes with their case.
+            // Accept everything: addresses are not stored as text, and the prefilter ignores only ASCII case.
             _ if self.net.is_some() || !self.name.is_ascii() => Sieve::default(),
             Some(digits) => Sieve {
                 skips_punctuation: true,
@@ -278,17 +281,18 @@ impl Who {
     }
 }
 
-/// Looks for a text in encoded records. The default passes everything.
+/// A substring search in encoded records, which avoids decoding records that cannot match. The default
+/// accepts everything.
 #[derive(Debug, Default)]
 pub struct Sieve {
     wanted: Option<Finder<'static>>,
     skips_punctuation: bool,
-    /// The last input, as it was compared.
+    /// A reusable buffer for the normalized input.
     folded: Vec<u8>,
 }
 
 impl Sieve {
-    /// Passes what contains this text, whatever the case of its ASCII letters.
+    /// Creates a prefilter that accepts records containing `text`, ignoring ASCII case.
     pub fn of(text: &[u8]) -> Self {
         Self {
             wanted: Some(Finder::new(&text.to_ascii_lowercase()).into_owned()),
@@ -311,7 +315,7 @@ impl Sieve {
     }
 }
 
-/// A table, because every byte of the history is looked up in it.
+/// A lookup table for speed, because a search tests every byte of the call history.
 static IS_PUNCTUATION: [bool; 256] = {
     let (mut table, mut at) = ([false; 256], 0);
     while at < NUMBER_PUNCTUATION.len() {
@@ -325,7 +329,7 @@ fn last_digits(digits: &[u8]) -> &[u8] {
     &digits[digits.len() - DIGITS_MIN..]
 }
 
-/// Every IPv4 network of an [`Identity`] is a single address.
+/// Returns the address of an IPv4 /32. Every IPv4 network of an [`Identity`] is a /32.
 fn ipv4_host(net: IpNet) -> Option<Ipv4Addr> {
     match net.addr() {
         IpAddr::V4(address) if net.prefix_len() == 32 => Some(address),
@@ -339,7 +343,8 @@ mod tests {
 
     use super::*;
 
-    /// Few letters, so that many texts match. The Kelvin sign and the final sigma have irregular lower cases.
+    /// A small alphabet, so that many texts match. The Kelvin sign and the final sigma have irregular case
+    /// mappings.
     const TEXT: &str =
         "[aAkK\u{212a}äÄΣσς@\\\\ ]{0,4}|[aAb@ ]{4,8}|[+0]{0,2}[12 -]{4,9}(@a)?|10\\.0\\.0\\.[12](/3[12])?";
 

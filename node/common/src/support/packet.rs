@@ -2,7 +2,7 @@
 
 use crate::dataplane::ip::{ICMP, ICMPV6, TCP, UDP, View, upper_layer};
 
-/// Such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 bytes`.
+/// Returns a summary such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 bytes`.
 pub fn words(packet: &[u8]) -> String {
     let Ok(view) = View::parse(packet) else {
         return format!("malformed IP packet, {} bytes", packet.len());
@@ -38,7 +38,7 @@ pub fn words(packet: &[u8]) -> String {
     }
 }
 
-/// The flags of a TCP header, each behind a space.
+/// Returns the names of the set TCP flags, each preceded by a space.
 fn flags(octet: u8) -> String {
     let names = ["FIN", "SYN", "RST", "PSH", "ACK"];
     let set = names.iter().enumerate().filter(|(bit, _)| octet >> bit & 1 == 1);

@@ -9,7 +9,7 @@ use holdfast_ppp::iana::{
 
 use super::{packet, shown};
 
-/// Such as `LCP Configure-Request 1: MRU 1492, magic 5a1b2c3d`.
+/// Returns a summary such as `LCP Configure-Request 1: MRU 1492, magic 5a1b2c3d`.
 pub fn words(octets: &[u8]) -> String {
     let Ok(Frame {
         protocol,
@@ -31,7 +31,7 @@ pub fn words(octets: &[u8]) -> String {
     }
 }
 
-/// The frame with nothing in place of a password or of what is computed from one.
+/// Returns the frame with the PAP password or CHAP response replaced by asterisks.
 pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
     let Ok(Frame {
         protocol,
@@ -42,7 +42,7 @@ pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
     };
     let mut told = information.to_vec();
     let secret = match (protocol, information.first()) {
-        // Behind the name.
+        // The password follows the user name.
         (protocol::PAP, Some(&pap_code::AUTHENTICATE_REQUEST)) => {
             let name = pap_name(information.get(4..).unwrap_or_default());
             name.map_or(4, |name| 6 + name.len())..information.len()
@@ -170,7 +170,8 @@ fn ipv6cp(kind: u8, value: &[u8]) -> Option<String> {
     Some(format!("interface ID {:016x}", u64::from_be_bytes(id)))
 }
 
-/// Of a request whose lengths fit: otherwise the password may be anywhere.
+/// Returns the user name of a PAP request, but only if its length fields are valid. Otherwise the password
+/// could be anywhere.
 fn pap_name(data: &[u8]) -> Option<&[u8]> {
     let (length, rest) = data.split_first()?;
     let (name, password) = rest.split_at_checked(usize::from(*length))?;
@@ -178,7 +179,7 @@ fn pap_name(data: &[u8]) -> Option<&[u8]> {
     (password.len() >= usize::from(*length)).then_some(name)
 }
 
-/// Behind a value of the length that one of our algorithms has.
+/// Returns the user name of a CHAP Response, but only if its value has the length of a supported algorithm.
 fn chap_name(data: &[u8]) -> Option<&[u8]> {
     const LENGTHS: [u8; 2] = [16, 49];
     let (length, rest) = data
@@ -231,11 +232,12 @@ fn chap(packet: &[u8]) -> String {
     }
 }
 
-/// What goes between the subscriber's router and us alone is told in full: neighbour discovery and DHCPv6.
+/// Describes an IPv6 packet, with more detail for router discovery and DHCPv6, which run only between the CPE
+/// and the LNS.
 fn ipv6(packet: &[u8]) -> String {
     const ICMP: u8 = 58;
     const UDP: u8 = 17;
-    /// DHCPv6's ports (RFC 8415 §7.2), client's and server's.
+    /// The DHCPv6 client and server ports (RFC 8415 §7.2).
     const PORTS: [[u8; 2]; 2] = [[0x02, 0x22], [0x02, 0x23]];
     let (next, Some(body)) = (packet.get(6).copied().unwrap_or_default(), packet.get(40..)) else {
         return "IPv6, truncated".to_owned();
@@ -264,7 +266,7 @@ fn ipv6(packet: &[u8]) -> String {
     }
 }
 
-/// The prefix option of a Router Advertisement (RFC 4861 §4.6.2).
+/// Describes the prefix option of a Router Advertisement (RFC 4861 §4.6.2).
 fn advertised(body: &[u8]) -> String {
     let mut rest = body.get(16..).unwrap_or_default();
     while let [kind, length, ..] = rest {
@@ -321,7 +323,7 @@ mod tests {
             assert_eq!(told.len(), frame.len());
             let has = |what: &[u8]| told.windows(what.len()).any(|part| part == what);
             assert!(has(b"ada") && has(b"******") && !has(b"secret"));
-            // With lengths that do not fit nothing of it is told.
+            // Invalid length fields must not reveal the secret either.
             for length in [0, 9, 200] {
                 let mut broken = packet.clone();
                 broken[4] = length;

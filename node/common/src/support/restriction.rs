@@ -1,4 +1,4 @@
-//! Whether a session's filters keep the subscriber in a walled garden.
+//! Detects whether a session's filters keep the subscriber in a walled garden.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,14 +7,14 @@ use crate::dataplane::filter::rule::{ACK, SYN};
 use crate::dataplane::filter::{Direction, Filter, Flow};
 use crate::dataplane::ip::TCP;
 
-/// Addresses that stand for "any host on the Internet". No packet is sent to them. There are two of each family, far apart, so that a rule
-/// that happens to name one does not decide.
+/// Sample addresses that represent any Internet host. No packet is sent to them. Each family has two, far
+/// apart, so that a rule that happens to block one does not change the result.
 const HOSTS_V4: [Ipv4Addr; 2] = [Ipv4Addr::new(44, 201, 97, 13), Ipv4Addr::new(181, 57, 203, 77)];
 const HOSTS_V6: [Ipv6Addr; 2] = [
     Ipv6Addr::new(0x2c0f, 0x9d71, 0, 0, 0, 0, 0, 0x4d),
     Ipv6Addr::new(0x2803, 0x57e3, 0, 0, 0, 0, 0, 0x4d),
 ];
-/// Ports that stand for "any port".
+/// Sample ports that represent any port.
 const PORTS: [u16; 2] = [23_917, 51_283];
 
 /// Whether the filter stops a connection from `subscriber` to a host and port that none of its rules names.

@@ -6,26 +6,26 @@ pub struct TraceEvent {
     /// Microseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub at_us: u64,
-    /// The node.
+    /// The ID of the node that observed the event.
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// Our ids; 0: of the tunnel as a whole.
+    /// The local tunnel ID. `session` is 0 for an event of the whole tunnel.
     #[prost(uint32, tag = "3")]
     pub tunnel: u32,
     #[prost(uint32, tag = "4")]
     pub session: u32,
-    /// Whose it is: user, calling number or LAC, as far as known then.
+    /// The user name, calling number or LAC, as far as known at the time of the event.
     #[prost(string, tag = "5")]
     pub who: String,
     #[prost(string, tag = "6")]
     pub text: String,
-    /// It came from the LAC; otherwise we sent or did it.
+    /// True for a message from the LAC, and false for a sent message or a local action.
     #[prost(bool, tag = "7")]
     pub came: bool,
-    /// The L2TP datagram, for a capture; empty: there was none.
+    /// The L2TP datagram, for packet captures. Empty if the event has none.
     #[prost(bytes = "vec", tag = "8")]
     pub datagram: Vec<u8>,
-    /// Its two ends, address and port.
+    /// The LAC's address and port. `local` is the other end of the datagram.
     #[prost(string, tag = "9")]
     pub lac: String,
     #[prost(string, tag = "10")]

@@ -12,14 +12,14 @@ use tokio::sync::mpsc;
 
 use super::{Identity, LineIds, TraceEvent, Who};
 
-/// Traces at once; each looks at all that is said.
+/// Maximum number of concurrent traces. Every event is matched against each of them.
 pub const WATCHES_MAX: usize = 16;
-/// Lines for other members that may wait; more are dropped.
+/// Maximum number of queued events for other members. Further events are dropped.
 const OUTBOX: usize = 4_096;
-/// Another member's trace ends so long after it was last asked for.
+/// A trace for another member expires this long after its last renewal.
 const LEASE: Duration = Duration::from_secs(15);
 
-/// Of whom a line is.
+/// The subscriber or LAC that a trace event is about.
 #[derive(Clone, Debug, Default)]
 pub struct Subject {
     pub user: Vec<u8>,
@@ -30,12 +30,12 @@ pub struct Subject {
     pub site: String,
     pub lac: Vec<u8>,
     pub lac_address: Option<IpAddr>,
-    /// The subscriber's, once there is one.
+    /// The subscriber's IP address, once assigned.
     pub address: Option<IpAddr>,
 }
 
 impl Subject {
-    /// Its name, as far as it is known.
+    /// Returns the first known of user name, calling number and LAC name, escaped for display.
     pub fn name(&self) -> String {
         let names = [&self.user, &self.calling_number, &self.lac];
         let known = names.into_iter().find(|name| !name.is_empty());
@@ -59,7 +59,7 @@ impl Subject {
     }
 }
 
-/// For another member: where its number is known.
+/// A trace event to send to another member, with the number that identifies the trace there.
 #[derive(Debug)]
 pub struct ForMember {
     pub member: NodeId,
@@ -72,18 +72,19 @@ struct Watch {
     number: u64,
     who: Who,
     until: Instant,
-    /// `None`: the operator is at this node.
+    /// The member that requested the trace, or `None` for an operator on this node.
     member: Option<NodeId>,
-    /// The subscriber's own packets, too.
+    /// Whether the trace includes the subscriber's data packets.
     packets: bool,
 }
 
-/// See the module. While nobody traces it costs a look at one flag.
+/// Delivers events to the active traces that match them. Without an active trace, the only cost is reading
+/// one flag.
 #[derive(Debug)]
 pub struct Tracer {
     is_active: AtomicBool,
     watches: Mutex<Vec<Watch>>,
-    /// Operators at this node, by the number of their trace.
+    /// The event channels of operators on this node, by trace number.
     operators: Mutex<HashMap<u64, mpsc::Sender<TraceEvent>>>,
     outbox: (mpsc::Sender<ForMember>, Mutex<Option<mpsc::Receiver<ForMember>>>),
 }
@@ -101,12 +102,12 @@ impl Default for Tracer {
 }
 
 impl Tracer {
-    /// Whether anybody traces anybody.
+    /// Returns whether any trace is active.
     pub fn is_active(&self) -> bool {
         self.is_active.load(Relaxed)
     }
 
-    /// An operator at this node traces `who` from now on. `None`: too many do.
+    /// Starts a trace of `who` for an operator on this node. Returns `None` if too many traces are active.
     pub fn begin(
         &self,
         number: u64,
@@ -132,7 +133,8 @@ impl Tracer {
         self.retain(|watch| watch.number != number);
     }
 
-    /// An operator at another member traces `who`; said again and again while it lasts.
+    /// Starts or renews a trace of `who` for an operator on another member, which must repeat the request
+    /// periodically.
     pub fn begin_for(&self, member: NodeId, number: u64, who: Who) {
         let until = Instant::now() + LEASE;
         if let Some(watch) = lock(&self.watches)
@@ -151,14 +153,14 @@ impl Tracer {
         });
     }
 
-    /// From now on this trace shows the subscriber's own packets, too.
+    /// Makes a trace include the subscriber's data packets.
     pub fn add_packets(&self, number: u64) {
         let mut watches = lock(&self.watches);
         let watch = watches.iter_mut().find(|watch| watch.number == number);
         watch.into_iter().for_each(|watch| watch.packets = true);
     }
 
-    /// Whose packets are to be shown.
+    /// Returns the search queries of the traces that include data packets.
     pub fn whose_packets(&self) -> Vec<Who> {
         self.retain(|watch| watch.until > Instant::now());
         let watches = lock(&self.watches);
@@ -183,22 +185,22 @@ impl Tracer {
         self.is_active.store(!watches.is_empty(), Relaxed);
     }
 
-    /// Whether somebody traces this one.
+    /// Returns whether any trace matches `subject`.
     pub fn is_watched(&self, subject: &Subject) -> bool {
         lock(&self.watches).iter().any(|watch| subject.is(&watch.who))
     }
 
-    /// Tells everybody who traces this one. Never waits: a reader who is too slow misses some.
+    /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
     pub fn tell(&self, subject: &Subject, line: &TraceEvent) {
         self.tell_where(line, |watch| subject.is(&watch.who));
     }
 
-    /// As [`Self::tell`], for one of the subscriber's own packets.
+    /// Sends a data packet event to every trace that matches `subject` and includes data packets.
     pub fn tell_packet(&self, subject: &Subject, line: &TraceEvent) {
         self.tell_where(line, |watch| watch.packets && subject.is(&watch.who));
     }
 
-    /// Tells everybody who sees packets.
+    /// Sends an event to every trace that includes data packets.
     pub fn tell_of_packets(&self, line: &TraceEvent) {
         self.tell_where(line, |watch| watch.packets);
     }
@@ -220,21 +222,21 @@ impl Tracer {
         }
     }
 
-    /// To an operator at this node, if the trace still runs.
+    /// Delivers an event to an operator on this node, if the trace is still active.
     pub fn deliver(&self, number: u64, line: TraceEvent) {
         if let Some(events) = lock(&self.operators).get(&number) {
             let _ = events.try_send(line);
         }
     }
 
-    /// What other members are to be told; to be taken once.
+    /// Takes the receiver of the events for other members. Only the first call returns it.
     pub fn outbox(&self) -> Option<mpsc::Receiver<ForMember>> {
         lock(&self.outbox.1).take()
     }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is in there stays right even if a thread has panicked with it.
+    // The data remains valid even if a thread panicked while it held the lock.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,4 +1,5 @@
-//! Which subscribers an operator's search text matches, and how well.
+//! Matches an operator's search text against subscribers by name, telephone number, line ID, address or LAC,
+//! and ranks the matches.
 
 use std::net::IpAddr;
 use std::str;
@@ -8,54 +9,55 @@ use ipnet::IpNet;
 
 use crate::names;
 
-/// A telephone number with fewer digits identifies no line.
+/// Minimum number of digits in a telephone number. Fewer digits cannot identify a line.
 pub(super) const DIGITS_MIN: usize = 5;
-/// What may stand between the digits of a telephone number.
+/// The characters allowed between the digits of a telephone number.
 pub(super) const NUMBER_PUNCTUATION: &[u8] = b" +-/()";
 /// The longest search text, in bytes. No name is longer than an L2TP attribute.
 const TEXT_BYTES_MAX: usize = 1_024;
-/// RFC 5515 §5.1 and §5.2.
+/// The attribute numbers of the Agent Circuit ID and Agent Remote ID (RFC 5515 §5.1 and §5.2).
 const AGENT_CIRCUIT_ID: u32 = 1;
 const AGENT_REMOTE_ID: u32 = 2;
 
-/// A search text.
+/// An operator's search text for subscribers, in parsed form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Who {
-    /// As typed.
+    /// The text as typed, with escapes decoded.
     pub(super) name: Vec<u8>,
-    /// Without surrounding spaces, and in lower case.
+    /// The text in lower case, without surrounding spaces.
     pub(super) folded: Vec<u8>,
-    /// The digits, if it looks like a telephone number.
+    /// The digits, if the text looks like a telephone number.
     pub(super) number: Option<Vec<u8>>,
-    /// Set if it is an address or a network.
+    /// Set if the text is an IP address or a network.
     pub(super) net: Option<IpNet>,
-    /// See [`Self::exactly`].
+    /// Whether partial matches are excluded. See [`Self::exactly`].
     pub(super) is_exact: bool,
     /// If set, only calls on the line with this ID match.
     pub(super) line: Option<Vec<u8>>,
-    /// See [`Self::stopping_at`].
+    /// The number of matches after which the search may stop. See [`Self::stopping_at`].
     enough: usize,
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Match {
-    /// It is part of a name, a number or an ID.
+    /// The text is a substring of a name, a number or an ID.
     Part,
-    /// It is the same telephone number, written in another way.
+    /// The text is the same telephone number in a different notation.
     Number,
-    /// It is a login (the user name without its realm), a calling number, a circuit ID, a remote ID, an address or a LAC.
+    /// The text equals a login (the user name without its realm), a calling number, a circuit ID, a remote
+    /// ID, an address or a LAC.
     Whole,
-    /// It is the name of the user or of the site.
+    /// The text equals the full user name or site name.
     Name,
 }
 
 impl Match {
-    /// The order in which a search tries them.
+    /// All match qualities, in the order in which a search tries them.
     pub const BEST_FIRST: [Self; 4] = [Self::Name, Self::Whole, Self::Number, Self::Part];
 }
 
-/// What the LAC sends to identify an access line. Each part may be empty.
+/// The identifiers of an access line, as sent by the LAC. Each may be empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LineIds<'a> {
     pub calling_number: &'a [u8],
@@ -63,7 +65,7 @@ pub struct LineIds<'a> {
     pub remote_id: &'a [u8],
 }
 
-/// Everything by which a call can be found.
+/// The searchable fields of a call.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Identity<'a> {
     pub user: &'a [u8],
@@ -76,7 +78,7 @@ pub struct Identity<'a> {
     pub networks: [Option<IpNet>; 4],
 }
 
-/// What tells one subscriber from another.
+/// Identifies a subscriber, for grouping calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// A `[[site]]`.
@@ -111,7 +113,7 @@ impl<'a> Identity<'a> {
         ]
     }
 
-    /// Calls with the same key belong to the same subscriber.
+    /// Returns the key that all calls of the same subscriber share.
     pub fn key(&self) -> Key {
         match (self.site, self.user) {
             ("", []) => self.line.key(),
@@ -122,7 +124,7 @@ impl<'a> Identity<'a> {
 }
 
 impl<'a> LineIds<'a> {
-    /// Those of a session.
+    /// Reads the line identifiers from a session's row.
     pub fn of(row: &'a SessionRow) -> Self {
         let attribute = |number| {
             let found = row.line_attributes().find(|attribute| attribute.number == number);
@@ -135,7 +137,7 @@ impl<'a> LineIds<'a> {
         }
     }
 
-    /// Whether the LAC sent any of them.
+    /// Returns whether the LAC sent at least one identifier.
     pub fn is_known(&self) -> bool {
         *self != Self::default()
     }
@@ -145,7 +147,7 @@ impl<'a> LineIds<'a> {
         Key::Line(self.all().map(<[u8]>::to_vec))
     }
 
-    /// All three.
+    /// Returns the calling number, circuit ID and remote ID.
     pub fn all(&self) -> [&'a [u8]; 3] {
         [self.calling_number, self.circuit_id, self.remote_id]
     }
@@ -180,7 +182,7 @@ impl str::FromStr for Who {
 }
 
 impl Who {
-    /// The same text where it names a subscriber, instead of searching for one: a part of another name does not match.
+    /// Restricts the query to exact matches, and optionally to one line.
     pub fn exactly(self, line: Option<Vec<u8>>) -> Self {
         let is_exact = true;
         Self {
@@ -190,17 +192,17 @@ impl Who {
         }
     }
 
-    /// The same search for a reader who needs no exact count: it may end when it has found this many.
+    /// Allows the search to stop after `enough` matches, for callers that need no exact count.
     pub fn stopping_at(self, enough: usize) -> Self {
         Self { enough, ..self }
     }
 
-    /// See [`Self::stopping_at`].
+    /// Returns the limit set by [`Self::stopping_at`].
     pub fn enough(&self) -> usize {
         self.enough
     }
 
-    /// How well a call matches; `None`: not at all. Letter case is ignored.
+    /// Returns how well a call matches, ignoring letter case, or `None` if it does not match.
     pub fn matches(&self, call: &Identity<'_>) -> Option<Match> {
         let is_on_line = self
             .line
@@ -217,7 +219,7 @@ impl Who {
         let texts = call.texts();
         let is_whole = texts.iter().any(|text| self.is(text)) || self.is(login(call.user));
         if let Some(wanted) = &self.net {
-            // 10.0.0.1 is not a part of 10.0.0.15.
+            // Addresses are never matched as substrings: 10.0.0.1 must not find 10.0.0.15.
             let overlaps = |net: &IpNet| net.contains(wanted) || wanted.contains(net);
             return (is_whole || call.networks.iter().flatten().any(overlaps)).then_some(Match::Whole);
         }
@@ -253,19 +255,19 @@ impl Who {
     }
 }
 
-/// Whether two names are the same user's. Allocates only if the first is not ASCII.
+/// Returns whether two user names are equal, ignoring case. Allocates only if the first is not ASCII.
 pub fn is_same_user(one: &[u8], other: &[u8]) -> bool {
     one.eq_ignore_ascii_case(other) || (!one.is_ascii() && names::folded(one) == names::folded(other))
 }
 
-/// A user name without its realm: `ann` of `ann@isp.example` and of `CORP\ann`.
+/// Strips the realm or domain from a user name: both `ann@isp.example` and `CORP\ann` give `ann`.
 pub(super) fn login(user: &[u8]) -> &[u8] {
     let end = user.iter().rposition(|byte| *byte == b'@');
     let user = &user[..end.unwrap_or(user.len())];
     user.rsplit(|byte| *byte == b'\\').next().unwrap_or(user)
 }
 
-/// Lower case. Bytes that are not UTF-8 stay as they are.
+/// Converts to lower case, leaving invalid UTF-8 unchanged.
 pub(super) fn fold(text: &[u8]) -> Vec<u8> {
     let mut folded = Vec::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
@@ -276,12 +278,12 @@ pub(super) fn fold(text: &[u8]) -> Vec<u8> {
 }
 
 fn contains(text: &[u8], part: &[u8]) -> bool {
-    // Comparing the first byte on its own rules out most places in a fraction of the time.
+    // Comparing the first byte separately rules out most positions much faster.
     let fits = |there: &[u8]| there[0].eq_ignore_ascii_case(&part[0]) && there.eq_ignore_ascii_case(part);
     !part.is_empty() && text.windows(part.len()).any(fits)
 }
 
-/// Either may have the country code.
+/// Compares two telephone numbers, either of which may include the country code.
 fn is_same_number(one: &[u8], other: &[u8]) -> bool {
     one.ends_with(other) || other.ends_with(one)
 }

@@ -1,4 +1,5 @@
-//! Why a call ended, where the fault lies and what to do about it, in words that support staff can read out.
+//! Human-readable disconnect reasons for support staff: why a call ended, where the fault lies and how to fix
+//! it.
 
 use holdfast_cluster::records::Why;
 use holdfast_protocol::CloseReason;
@@ -6,15 +7,15 @@ use holdfast_protocol::avp::ResultCode;
 
 use crate::names;
 
-/// How the detail of [`Why::RadiusSilent`] begins if answers came but failed verification. The table's reasons cannot grow without
-/// breaking older nodes, so the detail tells the two cases apart.
+/// The prefix of the detail text of [`Why::RadiusSilent`] if replies arrived but failed verification. A new
+/// reason code in the session table would break older nodes, so the detail distinguishes this case.
 const DISCARDED: &[u8] = b"the answers of RADIUS server ";
-/// How that detail ends if they had no signature at all.
+/// The suffix of the detail text if the discarded RADIUS replies had no Message-Authenticator.
 const UNSIGNED: &[u8] = b"(no Message-Authenticator)";
-/// How the detail of [`Why::NoCommonMethod`] begins if the call has ended because of MPPE.
+/// The prefix of the detail text of [`Why::NoCommonMethod`] if the call ended because of MPPE.
 const MPPE: &[u8] = b"MPPE ";
 
-/// Where to look.
+/// The probable location of the fault that ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// Nothing is wrong.
@@ -36,7 +37,7 @@ pub enum Side {
 }
 
 impl Side {
-    /// For people.
+    /// Returns the human-readable description.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Nowhere => "nothing is wrong",
@@ -50,7 +51,7 @@ impl Side {
         }
     }
 
-    /// For programs.
+    /// Returns the machine-readable name.
     pub const fn key(self) -> &'static str {
         match self {
             Self::Nowhere => "nowhere",
@@ -65,17 +66,17 @@ impl Side {
     }
 }
 
-/// What there is to say about a reason.
+/// The description, fault location and remedy of a disconnect reason.
 #[derive(Clone, Copy, Debug)]
 pub struct Words {
-    /// What happened; a detail may follow after a colon.
+    /// The cause of the disconnect. A detail text may be appended after a colon.
     pub cause: &'static str,
     pub side: Side,
-    /// Empty if there is nothing to do.
+    /// The suggested action, or empty if none is needed.
     pub remedy: &'static str,
 }
 
-/// The words for a reason, whatever its detail.
+/// Returns the general description of a disconnect reason, without regard to its detail text.
 pub const fn words(why: Why) -> Words {
     use Side::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
     const RESTART: &str = "Restart the CPE. If no new call arrives, report a line fault to the carrier.";
@@ -253,7 +254,7 @@ pub fn is_of_mppe(why: Why, detail: &[u8]) -> bool {
     why == Why::NoCommonMethod && detail.starts_with(MPPE)
 }
 
-/// What happened, with its detail. Safe for a terminal.
+/// Returns the cause with its detail text, escaped for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
     let cause = words(why).cause;
     match () {
@@ -263,7 +264,8 @@ pub fn cause(why: Why, detail: &[u8]) -> String {
     }
 }
 
-/// Where to look, for people. A rejected login may be the fault of either end.
+/// Returns the human-readable fault location. For a rejected login, the fault may be in the account or in the
+/// CPE.
 pub fn place(why: Why) -> &'static str {
     match why {
         Why::WrongPassword | Why::RadiusRefused | Why::Refused => {
@@ -274,7 +276,7 @@ pub fn place(why: Why) -> &'static str {
     }
 }
 
-/// What to do; may be empty.
+/// Returns the suggested action, which may be empty.
 pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
     match is_discarded(why, detail) {
         false if is_of_mppe(why, detail) => {
@@ -288,7 +290,7 @@ pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
     }
 }
 
-/// For programs, such as `wrong_password`.
+/// Returns the machine-readable reason, such as `wrong_password`.
 pub fn key(why: Why, detail: &[u8]) -> String {
     match is_discarded(why, detail) {
         true => "radius_discarded".to_owned(),
@@ -297,7 +299,7 @@ pub fn key(why: Why, detail: &[u8]) -> String {
     }
 }
 
-/// Why a tunnel was closed, for the log.
+/// Describes why a tunnel was closed, for the log.
 pub fn tunnel_end(reason: &CloseReason) -> String {
     match reason {
         CloseReason::Local(code) => format!("closed by this node ({})", result(code)),
@@ -308,7 +310,7 @@ pub fn tunnel_end(reason: &CloseReason) -> String {
     }
 }
 
-/// A Result Code AVP, such as `result 2, error 6: no memory`. Safe for a terminal.
+/// Formats a Result Code AVP, escaped for a terminal, such as `result 2, error 6: no memory`.
 pub fn result(code: &ResultCode) -> String {
     let error = code.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));

@@ -1,7 +1,7 @@
 //! The actions that Holdfast can take for a RADIUS attribute. [`Action`] says where each group of actions
 //! applies.
 
-/// The decision for one kind of attribute.
+/// How Holdfast handles one kind of RADIUS attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Applies to every session, terminated here or switched.
@@ -12,7 +12,7 @@ pub enum Action {
     Service(Service),
     /// MPPE for a session that is terminated here.
     Mppe(Mppe),
-    /// Asks for tunnel switching. `is_read` is false for a detail that Holdfast does not follow.
+    /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.
     Tunnel {
         /// Whether the value has an effect.
         is_read: bool,
@@ -63,7 +63,7 @@ pub enum Mppe {
 pub enum Network {
     Address,
     Netmask,
-    /// A vendor's pool name yields to Framed-Pool.
+    /// A pool name. Framed-Pool takes precedence over a vendor's attribute.
     Pool {
         is_standard: bool,
     },
@@ -89,11 +89,11 @@ pub enum Network {
 /// Attributes about rate limits and filters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// A name, or a pair of rates.
+    /// Filter-Id: the name of a filter or policy, or a pair of rate limits.
     FilterId,
-    /// A name that applies in both directions.
+    /// The name of a filter or policy that applies in both directions.
     Filter,
-    /// A name that applies if the configuration has it.
+    /// The name of a filter or policy. An unknown name is only reported.
     OptionalFilter,
     /// IPFilterRules (RFC 4849).
     FilterRules,
@@ -105,17 +105,17 @@ pub enum Service {
     Policy(Direction),
     /// `input NAME` or `output NAME`.
     ServicePolicy,
-    /// An integer, and the bit/s that 1 stands for.
+    /// A rate limit as an integer. The second field is its unit in bit/s.
     Rate(Direction, u64),
     /// A rate in bit/s that applies if no other attribute limits the direction.
     PeakRate(Direction),
-    /// Ascend-Data-Rate, whose direction depends on the attributes beside it.
+    /// Ascend-Data-Rate, whose direction depends on the other attributes in the packet.
     AscendDataRate,
     /// A rate in kbit/s, which some billing systems send in bit/s.
     ZteRate(Direction),
     /// One rule of mpd5's `mpd-limit`.
     MpdLimit,
-    /// `UP/DOWN`.
+    /// Mikrotik-Rate-Limit, in the form `UP/DOWN`.
     MikrotikRate,
     /// The arguments of Cisco's `rate-limit`.
     RateLimit,
@@ -132,7 +132,7 @@ pub enum Service {
 /// Kinds of restriction that Holdfast cannot apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsupported {
-    /// Another routing table than the main one.
+    /// A routing table other than the main one.
     Vrf,
     /// A filter in a format that Holdfast does not read.
     Filter,
@@ -146,11 +146,11 @@ pub enum Unsupported {
     Time,
     /// A flag that blocks the subscriber.
     Block,
-    /// Cisco-Control-Info, whose first letter says what it is.
+    /// Cisco-Control-Info, whose first letter gives the kind of restriction.
     ControlInfo,
     /// A vendor's `KEY=VALUE` text, which restricts the subscriber only with some keys.
     Setting,
-    /// Content that cannot be taken apart, from a vendor whose attributes can restrict a subscriber.
+    /// An unparsable attribute from a vendor whose attributes can restrict a subscriber.
     Malformed,
 }
 

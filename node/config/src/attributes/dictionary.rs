@@ -1,47 +1,47 @@
 //! The code points of RADIUS, from IANA's "RADIUS Types" and from vendors.
 
-/// What a packet is (RFC 2865 §3, RFC 2866 §3, RFC 5176 §2.3).
+/// The type of a RADIUS packet (RFC 2865 §3, RFC 2866 §3, RFC 5176 §2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Code(pub u8);
 
 impl Code {
-    /// May this user come in?
+    /// Requests the authentication of a user.
     pub const ACCESS_REQUEST: Self = Self(1);
-    /// Yes.
+    /// Accepts a login.
     pub const ACCESS_ACCEPT: Self = Self(2);
-    /// No.
+    /// Rejects a login.
     pub const ACCESS_REJECT: Self = Self(3);
-    /// A record.
+    /// Carries an accounting record.
     pub const ACCOUNTING_REQUEST: Self = Self(4);
-    /// It is kept.
+    /// Confirms that the server has stored an accounting record.
     pub const ACCOUNTING_RESPONSE: Self = Self(5);
-    /// The user is asked something.
+    /// Requests a further response from the user.
     pub const ACCESS_CHALLENGE: Self = Self(11);
-    /// Are you there? (RFC 5997)
+    /// Checks whether the server is alive (RFC 5997).
     pub const STATUS_SERVER: Self = Self(12);
-    /// End this session.
+    /// Requests the disconnection of a session.
     pub const DISCONNECT_REQUEST: Self = Self(40);
-    /// Done.
+    /// The session was disconnected.
     pub const DISCONNECT_ACK: Self = Self(41);
-    /// Not done.
+    /// The session was not disconnected.
     pub const DISCONNECT_NAK: Self = Self(42);
-    /// Change this session.
+    /// Requests a change of a session's authorization.
     pub const COA_REQUEST: Self = Self(43);
-    /// Done.
+    /// The change was applied.
     pub const COA_ACK: Self = Self(44);
-    /// Not done.
+    /// The change was not applied.
     pub const COA_NAK: Self = Self(45);
 }
 
 macro_rules! attributes {
     ($($constant:ident = $number:literal $name:literal;)*) => {
-        /// Types of attributes.
+        /// The type numbers of the standard attributes.
         #[allow(missing_docs)]
         pub mod attribute {
             $(pub const $constant: u8 = $number;)*
         }
 
-        /// The name of an attribute.
+        /// Returns the name of a standard attribute.
         pub const fn name(kind: u8) -> Option<&'static str> {
             match kind {
                 $($number => Some($name),)*
@@ -200,7 +200,7 @@ pub mod vendor {
         pub const AV_PAIR: u8 = 1;
     }
 
-    /// RFC 4679.
+    /// The access line attributes of RFC 4679.
     pub mod adsl_forum {
         pub const ACTUAL_RATE_UP: u8 = 129;
         pub const ACTUAL_RATE_DOWN: u8 = 130;

@@ -33,7 +33,7 @@ fn line(row: &Row) -> String {
     format!("| {} | {} |", names.collect::<Vec<_>>().join(", "), row.effect)
 }
 
-/// The lines of the first table below a heading, without its header.
+/// Returns the rows of the first table below a heading, without its header.
 fn documented(heading: &str) -> Vec<&'static str> {
     let below = PAGE
         .lines()

@@ -1,7 +1,9 @@
-//! The RADIUS attributes that Holdfast knows, and what it does with each. Data only: `aaa::radius` reads the values.
+//! The supported RADIUS attributes, standard and vendor-specific, and the action for each. This module has
+//! only data: `aaa::radius` parses the values.
 //!
-//! `dictionary` has the numbers, `table` decides what happens to each attribute of an Access-Accept or CoA-Request, `action` lists the
-//! possible decisions, and `name` identifies an attribute in the configuration, the log and the metrics.
+//! `dictionary` has the numbers, `table` maps each attribute of an Access-Accept or CoA-Request to an action,
+//! `action` lists the possible actions, and `name` identifies an attribute in the configuration, the log and
+//! the metrics.
 
 mod action;
 pub mod dictionary;

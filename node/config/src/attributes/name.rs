@@ -10,15 +10,16 @@ use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{self, attribute};
 use super::table::{self, INTERFACE_CONFIG, Known, Row};
 
-/// Characters of a key that are kept. A server chooses the key, and it becomes a metric label.
+/// Keys are truncated to this length, because a RADIUS server chooses the key and it becomes a metric label.
 const KEY_CHARACTERS_MAX: usize = 64;
-/// Words that name an interface command which is not in the table. Later words are its arguments, and may be secret.
+/// The number of words that identify an unknown interface command. Later words are its arguments, and may be
+/// secret.
 const COMMAND_WORDS: usize = 2;
 const AV_PAIR: &str = "Cisco-AVPair";
 
 type Entry = (&'static Known, &'static Row);
 
-/// The table without Cisco's pairs, by vendor and number.
+/// Indexes the attribute table by vendor and type number. Cisco AV pairs are not included.
 static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), Entry>> = LazyLock::new(|| {
     let plain = table::all().filter(|(known, _)| known.key.is_empty());
     plain
@@ -30,18 +31,18 @@ static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), Entry>> = LazyLock::new(||
 static PAIRS: LazyLock<Vec<Entry>> =
     LazyLock::new(|| table::all().filter(|(known, _)| !known.key.is_empty()).collect());
 
-/// An attribute, as the configuration, the log and the metrics name it.
+/// The name of a RADIUS attribute in the configuration, the log and the metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AttributeName {
     vendor: Option<u32>,
-    /// `None`: all attributes of the vendor.
+    /// The type number. `None` means all attributes of the vendor.
     kind: Option<u8>,
-    /// Empty, except for one of Cisco's pairs.
+    /// The key of a Cisco AV pair. Empty for other attributes.
     key: String,
 }
 
 impl AttributeName {
-    /// An attribute by its numbers.
+    /// Names an attribute by its vendor and type number.
     pub fn new(vendor: Option<u32>, kind: u8) -> Self {
         Self {
             vendor,
@@ -50,7 +51,7 @@ impl AttributeName {
         }
     }
 
-    /// A Vendor-Specific attribute whose content cannot be taken apart.
+    /// Names a Vendor-Specific attribute whose content cannot be parsed.
     pub fn of_vendor(vendor: u32) -> Self {
         Self {
             vendor: Some(vendor),
@@ -58,7 +59,7 @@ impl AttributeName {
         }
     }
 
-    /// A Cisco pair by its key, without `#NUMBER`.
+    /// Names a Cisco AV pair by its key, which must not include the `#NUMBER` suffix.
     pub fn of_pair(key: &str) -> Self {
         let key = printable(key);
         let (protocol, name) = split_key(&key);
@@ -77,7 +78,8 @@ impl AttributeName {
         }
     }
 
-    /// One command of `lcp:interface-config`, and how many of its words the name stands for.
+    /// Names one command of `lcp:interface-config`. Also returns how many of the command's words belong to
+    /// the name.
     pub fn of_command(command: &str) -> (Self, usize) {
         let begins_with = |words: &str| {
             let mut given = command.split_ascii_whitespace();
@@ -109,7 +111,7 @@ impl AttributeName {
         &self.key
     }
 
-    /// Its row of the table, if it has one.
+    /// Returns the attribute's row in the attribute table, if it has one.
     pub fn row(&self) -> Option<&'static Row> {
         let entry = match self.key.is_empty() {
             true => BY_NUMBER.get(&(self.vendor, self.kind?)),
@@ -134,7 +136,7 @@ impl AttributeName {
         self.vendor == other.vendor && (self.kind.is_none() || self.kind == other.kind) && covers_key
     }
 
-    /// `231`, `26.9.1` or `26.429`.
+    /// Parses a numeric name such as `231`, `26.9.1` or `26.429`.
     fn from_numbers(text: &str) -> Option<Self> {
         let numbers: Vec<u32> = text
             .split('.')
@@ -149,7 +151,7 @@ impl AttributeName {
         }
     }
 
-    /// `KEY` or `lcp:interface-config=COMMAND`.
+    /// Parses `KEY` or `lcp:interface-config=COMMAND`.
     fn from_key(text: &str) -> Option<Self> {
         let (key, command) = text.split_once('=').unwrap_or((text, ""));
         let name = Self::of_pair(key);
@@ -170,7 +172,7 @@ fn named() -> impl Iterator<Item = (&'static str, AttributeName)> {
         .chain(standard)
 }
 
-/// Reads what [`fmt::Display`] writes, and shorter forms: `26.9.1`, `ip:vrf-id`.
+/// Parses the output of [`fmt::Display`], and shorter forms such as `26.9.1` and `ip:vrf-id`.
 impl FromStr for AttributeName {
     type Err = String;
 

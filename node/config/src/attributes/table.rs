@@ -12,14 +12,14 @@ use super::dictionary::vendor::{
 use super::dictionary::{self, attribute as a};
 use super::{Action, Mppe, Network as N, Service as S, Session, Unsupported as U};
 
-/// Attributes that Holdfast treats alike.
+/// A group of attributes with the same action.
 #[derive(Debug)]
 pub struct Row {
-    /// What happens to them.
+    /// How the attributes are handled.
     pub action: Action,
-    /// The same in words, for the manual and for `holdfast radius test`.
+    /// Describes the action for the manual and for `holdfast radius test`.
     pub effect: &'static str,
-    /// Which attributes.
+    /// The attributes in the group.
     pub attributes: &'static [Known],
 }
 
@@ -28,11 +28,12 @@ pub struct Row {
 pub struct Known {
     /// `None` for an attribute outside Vendor-Specific.
     pub vendor: Option<u32>,
-    /// Its number.
+    /// The attribute's type number.
     pub kind: u8,
-    /// As in FreeRADIUS's dictionaries.
+    /// The name in FreeRADIUS's dictionaries.
     pub name: &'static str,
-    /// For Cisco-AVPair the pair's key, or `KEY=COMMAND` for an interface command. A key that ends in `*` stands for all that begin so.
+    /// For Cisco-AVPair, the pair's key, or `KEY=COMMAND` for an interface command. A trailing `*` matches
+    /// any suffix.
     pub key: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! `[[lac]]` profiles that never apply, because an earlier one matches every LAC that they match.
+//! Finds `[[lac]]` profiles that never apply, because an earlier profile matches all of their LACs.
 
 use std::collections::HashMap;
 
@@ -8,16 +8,16 @@ use crate::LacConfig;
 use crate::networks::NetIndex;
 use crate::read::Reader;
 
-/// The earlier profiles with one `host_name`, by their positions in the file.
+/// The indexes of the preceding profiles that have the same `host_name`.
 #[derive(Default)]
 struct Earlier {
-    /// The first without `addresses`.
+    /// The first profile without `addresses`, which matches any address.
     anywhere: Option<usize>,
-    /// In ascending order.
+    /// The profiles that list each network, in ascending order.
     by_network: NetIndex<Vec<usize>>,
 }
 
-/// Reports each of them.
+/// Reports each shadowed profile.
 pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
     let mut earlier: HashMap<&str, Earlier> = HashMap::new();
     for (index, lac) in lacs.iter().enumerate() {
@@ -45,7 +45,7 @@ pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
 }
 
 impl Earlier {
-    /// The first profile that contains all of `addresses`; empty means any address.
+    /// Returns the first profile that contains all of `addresses`. An empty list means any address.
     fn covering(&self, addresses: &[IpNet]) -> Option<usize> {
         let having = |net: &IpNet| self.by_network.containing(*net).map(|(_, profiles)| profiles);
         let covers = |profile: &usize| {

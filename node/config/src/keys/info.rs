@@ -1,8 +1,8 @@
-//! What the manual and the chart's schema know about a key.
+//! The metadata of a key, from which the manual and the Helm chart's schema are generated.
 
 use std::time::Duration;
 
-/// A key, without its Rust type.
+/// The metadata of a configuration key, independent of its Rust type.
 #[derive(Clone, Debug, Default)]
 pub struct KeyInfo {
     pub name: &'static str,
@@ -11,7 +11,7 @@ pub struct KeyInfo {
     /// The kind of the value, or of each item of a list.
     pub kind: Kind,
     pub is_list: bool,
-    /// Written as in an environment variable.
+    /// Example values, in the syntax of environment variables.
     pub examples: Vec<&'static str>,
     pub missing: Missing,
     pub needs_restart: bool,
@@ -27,9 +27,9 @@ pub enum Kind {
     #[default]
     Text,
     Boolean,
-    /// The lowest and the highest value.
+    /// An integer within these inclusive bounds.
     Number(i64, i64),
-    /// The shortest and the longest value.
+    /// A duration within these inclusive bounds.
     Duration(Duration, Duration),
     /// One of these words.
     Choice(&'static [&'static str]),
@@ -41,7 +41,7 @@ pub enum Kind {
     Rate,
 }
 
-/// What it means if a key is missing.
+/// The behaviour when a key is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Missing {
     /// The key is required.
@@ -67,7 +67,7 @@ impl KeyInfo {
         format!("[{}]", items.join(", "))
     }
 
-    /// The choices, or else the examples, in TOML.
+    /// Returns the key's choices, or else its examples, in TOML syntax.
     pub fn named_values(&self) -> Vec<String> {
         let values: &[&str] = match &self.kind {
             Kind::Boolean => &["true", "false"],
@@ -77,7 +77,7 @@ impl KeyInfo {
         values.iter().map(|value| self.to_toml(value)).collect()
     }
 
-    /// Both ends of the range, as error messages write them.
+    /// Returns the minimum and the maximum, formatted as in error messages.
     pub fn range(&self) -> Option<[String; 2]> {
         match self.kind {
             Kind::Number(low, high) => Some([low.to_string(), high.to_string()]),

@@ -1,7 +1,8 @@
-//! The vocabulary of a key's declaration.
+//! The builder functions that declare a configuration key.
 //!
-//! A declaration starts with a function that selects the values, such as [`number`] or [`list`]. One method then
-//! says what a missing key means: `default`, `optional`, `unset` or `required`. The other methods are optional.
+//! A declaration starts with a function that selects the values, such as [`number`] or [`list`]. One method
+//! then specifies what a missing key means: `default`, `optional`, `unset` or `required`. The other methods
+//! are optional.
 //!
 //! Defaults and examples are written as in an environment variable: without quotes, and with ", " between the
 //! items of a list.
@@ -127,7 +128,7 @@ pub fn no_key<T: Field + Default>() -> Key<T> {
 }
 
 impl<T: Field> Key<T> {
-    /// The default. It is parsed and validated like a value from the environment.
+    /// Sets the default. It is parsed and validated like a value from the environment.
     pub fn default(mut self, value: impl Display) -> Self {
         let value = value.to_string();
         self.fallback = Section::detached(Some(("default", &value)), |mut s| (self.read)(&mut s, "default"));
@@ -190,7 +191,8 @@ impl<T: Field> Key<T> {
         self.with(|key| key.needs_restart = true)
     }
 
-    /// The table version of the first release that has the key. `holdfast check` then lists it as an obstacle to a rollback.
+    /// Sets the table version of the first release that has the key. `holdfast check` then lists the key as
+    /// an obstacle to a rollback.
     pub fn since(mut self, version: u32) -> Self {
         self.keys.iter_mut().for_each(|key| key.since = version);
         self
@@ -201,7 +203,7 @@ impl<T: Field> Key<T> {
         self.with(|key| key.examples.push(value))
     }
 
-    /// The name of the key, if it differs from the name of the field.
+    /// Sets the name of the key, if it differs from the name of the field.
     pub fn named(self, name: &'static str) -> Self {
         self.with(|key| key.name = name)
     }
@@ -211,12 +213,12 @@ impl<T: Field> Key<T> {
         self.with(|key| key.kind = Kind::Text)
     }
 
-    /// Moves the key behind another one in the hint "valid keys".
+    /// Lists the key after `other` in the hint "valid keys".
     pub fn listed_after(self, other: &'static str) -> Self {
         self.with(|key| key.listed_after = Some(other))
     }
 
-    /// How a reload reports a value. Without this, it uses the type's usual form.
+    /// Sets how the report of a reload formats the value.
     pub fn shown(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
         self.show = Box::new(show);
         self

@@ -14,16 +14,17 @@
 //! }
 //! ```
 //!
-//! Each entry gives the public field, the key of the same name, its values and its default. [`key`] lists what
-//! can follow the `=`. A reload applies a key unless it is marked `restart()`. Rules that involve several keys
-//! are ordinary code in a function such as `ppp_rules`.
+//! Each entry gives the public field, the key of the same name, its values and its default. [`key`] lists
+//! what can follow the `=`. A reload applies a key unless it is marked `restart()`. Rules that involve
+//! several keys are ordinary code in a function such as `ppp_rules`.
 //!
 //! After a change, `cargo testbed chart-schema` regenerates `docs/configuration.md` and the chart's schema.
 //!
-//! Members report a key whose values differ between them, unless `shared.rs` lists it as a per-node key.
+//! Members report a key whose values differ between them, unless `PER_NODE` lists it as a per-node key.
 //!
-//! Members of a cluster compare digests of the `Debug` output of several of these structs, such as `LoginConfig`
-//! and `PolicyConfig`. Reordering their fields makes a node disagree with nodes of earlier releases.
+//! Members of a cluster compare digests of the `Debug` output of several of these structs, such as
+//! `LoginConfig` and `PolicyConfig`. Renaming such a struct, or renaming or reordering its fields, makes a
+//! node disagree with nodes of earlier releases.
 
 mod info;
 mod key;
@@ -36,7 +37,8 @@ pub use key::*;
 
 use crate::read::Section;
 
-/// Takes the name of a key, and its value both for downcasting and for formatting.
+/// A callback that receives a key's name and its value, as `Any` for downcasting and as `Debug` for
+/// formatting.
 pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &dyn Any, &dyn fmt::Debug);
 
 /// The declaration of one key, or of all keys of a struct, whose value has the type `T`.
@@ -54,7 +56,8 @@ pub trait Declaration<T>: Send + Sync {
 }
 
 impl<T> dyn Declaration<T> {
-    /// The keys of a nested struct already have their names and descriptions; compare [`Key::for_field`].
+    /// Does nothing, because the keys of a nested struct already have names and descriptions. It mirrors
+    /// [`Key::for_field`] for the macros.
     pub fn for_field(self: Box<Self>, _field: &'static str, _comment: &'static str) -> Box<Self> {
         self
     }
@@ -64,7 +67,7 @@ impl<T> dyn Declaration<T> {
 pub trait Declared: Sized + 'static {
     /// Builds the declaration. Use it to nest this struct in another one that is read from the same section.
     fn keys() -> Box<dyn Declaration<Self>>;
-    /// The same declaration, built only once.
+    /// Returns the declaration, which is built once and cached.
     fn declaration() -> &'static dyn Declaration<Self>;
 }
 
@@ -156,7 +159,7 @@ macro_rules! choices {
         }
 
         impl $name {
-            /// As written in the file.
+            /// Returns the value as it is written in the configuration file.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }

@@ -6,8 +6,8 @@ use super::{KeyInfo, Missing};
 use crate::sections::SECTIONS;
 use crate::{Config, Reload};
 
-/// One table at least of each kind, so that any key can be set, changed or left out. Of lists whose entries differ in what
-/// they may have, such as servers by UDP and by TLS, there are two.
+/// A configuration with every kind of section, so that any key can be set, changed or omitted. A list has
+/// several entries if their valid keys differ, as for RADIUS over UDP and over TLS.
 const SAMPLE: &str = r#"
 [node]
 [tun]
@@ -166,7 +166,7 @@ address = "10.0.0.6"
 secret_file = "sixth"
 "#;
 
-/// A value that is only right together with other keys.
+/// The value `transport = "tls"`, with the other keys that it requires.
 const TLS: &str = "\"tls\"\nca = \"/ca\"\ncertificate = \"/certificate\"\nkey = \"/key\"";
 
 /// Every key, with the header of its section.
@@ -189,7 +189,7 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
             .map(|form| form.replace("HASH", &"0".repeat(64)))
             .collect();
     }
-    // An unread file's path stands for its content.
+    // Secret files are not read in this test, so the path is used as the content.
     if key.name.ends_with("cookie_file") {
         all.push("\"0123456789abcdef\"".to_owned());
     }
@@ -204,7 +204,8 @@ fn parse(text: &str) -> Result<Config, String> {
     Config::parse(Path::new("h.toml"), text, []).map_err(|error| error.to_string())
 }
 
-/// The sample with another value of a key, or without it; one text for each table of the section, the last first.
+/// Returns copies of the sample in which `key` is set to `value` or removed. There is one copy for each
+/// instance of the section, the last instance first.
 fn samples(section: &str, key: &str, value: Option<&str>) -> Vec<String> {
     let tables = SAMPLE.lines().filter(|line| *line == section).count();
     let with = |nth: usize| {

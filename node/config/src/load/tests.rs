@@ -1,4 +1,4 @@
-//! Files that are too large, and files with very many entries.
+//! Tests of oversized configuration files, and of files with very many entries.
 
 use std::fs::File;
 

@@ -23,7 +23,7 @@ impl<V> Default for NetIndex<V> {
 }
 
 impl<V> NetIndex<V> {
-    /// The value of a network, which is `value` unless the network was added before.
+    /// Inserts `net` with `value` unless it is already present, and returns the stored value.
     pub fn add(&mut self, net: impl Into<IpNet>, value: V) -> &mut V {
         let net = net.into().trunc();
         self.lengths.insert(net.prefix_len());
@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
 
-    /// Few enough that they often overlap.
+    /// Generates networks from a small range, so that they often overlap.
     fn net() -> impl Strategy<Value = IpNet> {
         (any::<bool>(), 0..32_u8, 0..6_u8).prop_map(|(is_v4, host, host_bits)| {
             let net = match is_v4 {

@@ -4,7 +4,7 @@ const ANSWER: &str = "lac = 'l'\n";
 const STATIC: &str =
     "signalling = 'static'\npeer = '192.0.2.7'\nsend_session_id = 1\nreceive_session_id = 2\n";
 
-/// Each pseudowire is on the same trunk. The file needs no pool.
+/// Parses a configuration with these pseudowires, all on the same trunk. It needs no pool.
 fn parse(wires: &[&str]) -> Result<Config, String> {
     let mut text = "[[lac]]\nname = 'l'\naddresses = ['192.0.2.0/24']\nversions = [3]\n[[lac]]\nname = 'old'\naddresses = ['198.51.100.1']\n\
                     [[policy]]\nname = 'timed'\nidle_timeout = '1m'\n"

@@ -11,7 +11,8 @@ use crate::io::clock;
 use crate::io::radius::Radius;
 use crate::table::Common;
 
-/// See the module. It dereferences to [`Common`].
+/// The handles to all parts of a running node: the runtime, the engines' state and the RADIUS client.
+/// Dereferences to [`Common`].
 #[derive(Debug)]
 pub struct Shared {
     /// The configuration, the session table, the packet threads and the other members.

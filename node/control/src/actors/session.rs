@@ -11,7 +11,7 @@ use crate::engine::{Mail, Output, SessionEngine, SessionInput};
 /// PPP control frames that may wait for one session. More are dropped, and the peer retransmits them.
 const MAILBOX: usize = 32;
 
-/// See the module.
+/// The actor that runs one [`SessionEngine`].
 #[derive(Debug)]
 pub struct SessionActor {
     engine: SessionEngine,

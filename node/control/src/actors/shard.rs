@@ -19,7 +19,7 @@ use crate::messages::{ShardInput, ShardSender};
 /// Packets that are handled before the other actors get a turn.
 const PACKETS_PER_TURN: usize = 256;
 
-/// What waits for a shard.
+/// A shard's queues of inputs and packets.
 #[derive(Debug)]
 pub struct Inbox {
     inputs: mpsc::UnboundedReceiver<ShardInput>,
@@ -35,11 +35,11 @@ pub fn inbox(packets: mpsc::Receiver<Inbound>) -> (ShardSender, Arc<Mutex<Inbox>
 #[derive(Debug)]
 enum Arrival {
     Input(ShardInput),
-    /// With the number of packets behind it.
+    /// A packet, and the number of packets still queued.
     Packet(Inbound, usize),
 }
 
-/// The inbox as a stream. Verdicts come first, because they release held output.
+/// The inbox as a stream. Inputs have priority over packets, because the table's results release held output.
 struct Arrivals {
     inbox: OwnedMutexGuard<Inbox>,
     packets_in_turn: usize,
@@ -63,15 +63,15 @@ impl tokio_stream::Stream for Arrivals {
     }
 }
 
-/// See the module.
+/// The actor that runs one [`ShardEngine`].
 #[derive(Debug)]
 pub struct ShardActor {
     engine: ShardEngine,
     shell: Rc<Shell>,
     inbox: Arc<Mutex<Inbox>>,
-    /// Tells the health monitor that this thread makes progress.
+    /// Reports this thread's progress to the health monitor.
     pulse: Arc<Pulse>,
-    /// Dropped with the actor, which is how its end is noticed.
+    /// Dropped with the actor, which signals its end to the server.
     _alive: oneshot::Sender<()>,
 }
 
@@ -150,7 +150,7 @@ fn every_turn<A: Actor<Context = Context<A>>>(ctx: &mut Context<A>, work: fn(&mu
 mod tests {
     use super::*;
 
-    /// Blocks its thread for several turns, and leaves a task behind in each.
+    /// An actor that blocks its thread for several turns, and spawns a task in each turn.
     struct Slow(mpsc::UnboundedSender<&'static str>);
 
     impl Actor for Slow {

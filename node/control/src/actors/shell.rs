@@ -1,4 +1,4 @@
-//! Carries out the outputs of a shard's engines: starts actors, delivers mail, and does the I/O.
+//! Executes the outputs of a shard's engines: starts actors, delivers messages and does the I/O.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::metrics::Limit;
 /// The packet thread is woken at the latest after this many messages, so that it need not wait for the end of a long turn.
 const UNSENT_MAX: usize = 64;
 
-/// Shared by the actors of one Arbiter.
+/// Executes engine outputs for all actors of one Arbiter.
 #[derive(Debug)]
 pub(super) struct Shell {
     pub(super) context: Rc<ShardContext>,
@@ -41,9 +41,11 @@ impl Shell {
         })
     }
 
-    /// Lets an engine work, and carries out its outputs. Those that concern its own actor go to `own`.
+    /// Runs `work` on an engine and executes its outputs. Outputs that concern the engine's own actor go to
+    /// `own`.
     pub(super) fn run(self: &Rc<Self>, work: impl FnOnce(), own: impl FnMut(Output)) {
-        // An actor that has died in a panic may have left outputs, and its timers must not reach this one.
+        // An actor that has panicked may have left outputs behind. Its timers must not be scheduled on this
+        // actor.
         self.carry_out(drop);
         work();
         self.carry_out(own);
@@ -70,7 +72,7 @@ impl Shell {
                 Output::Deliver(mail) => self.deliver(mail, false),
                 Output::Offer(mail) => self.deliver(mail, true),
                 Output::Later(..) | Output::Restart => own(output),
-                // The packet thread counts what it cannot take.
+                // If the packet thread's queue is full, the drop is counted there.
                 Output::Control {
                     tunnel,
                     local,
@@ -121,8 +123,8 @@ impl Shell {
         }
     }
 
-    /// Wakes the packet thread once all actors that have mail now have run. On a core that both threads share, waking it for each message
-    /// would cost two context switches per message.
+    /// Wakes the packet thread after all actors with pending messages have run. On a core that both threads
+    /// share, waking it for each message would cost two context switches per message.
     fn wake_soon(self: &Rc<Self>) {
         match self.unsent.replace(self.unsent.get() + 1) {
             0 => {

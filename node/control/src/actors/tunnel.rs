@@ -11,7 +11,7 @@ use crate::engine::{Mail, Output, TunnelEngine, TunnelInput};
 /// Control messages that may wait for one tunnel. More are dropped, and the peer retransmits them.
 const MAILBOX: usize = 256;
 
-/// See the module.
+/// The actor that runs one [`TunnelEngine`].
 #[derive(Debug)]
 pub struct TunnelActor {
     engine: TunnelEngine,

@@ -10,10 +10,11 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::actors::attributes";
 
-/// Counts the findings of one packet, and logs what is new. `server` sent the packet about `user`.
+/// Counts the findings of one RADIUS packet, and logs the new ones. `server` sent the packet about `user`.
 ///
-/// A server sends the same attributes for most subscribers, so an ignored attribute is logged only the first time. A
-/// wrong value is an error in one subscriber's record, so it is logged each time. The caller logs a rejection.
+/// A server sends the same attributes for most subscribers, so an ignored attribute is logged only the first
+/// time. A wrong value is an error in one subscriber's record, so it is logged each time. The caller logs a
+/// rejection.
 pub fn report(shared: &SharedState, findings: &[Finding<'_>], user: &[u8], server: &str) {
     let (mut ignored, mut invalid) = (Reasons::default(), Reasons::default());
     for finding in findings

@@ -29,8 +29,9 @@ use crate::names;
 const FAILED: &[u8] = b"Authentication failed";
 const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
 
-/// Decides at once, or asks RADIUS. The answer then reaches the session as [`SessionOrder::Judged`], unless `wanted` is
-/// dropped first. Log lines go into `span`.
+/// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
+/// The RADIUS reply reaches the session as [`SessionOrder::Judged`], unless `wanted` is dropped first. Log
+/// lines go into `span`.
 pub fn begin(
     shard: &ShardContext,
     ids: SessionIds,
@@ -107,7 +108,7 @@ pub fn finish(
         } => on_reply(shared, ids, request, (group, server), octets, span),
         Answer::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
             subscriber::decide(shared, ids, request, span).map_err(|denial| match denial.reason.why() {
-                // RADIUS may well know the user, so the cause is that it did not answer.
+                // The user may exist in RADIUS, so report the missing reply as the cause.
                 Why::UnknownUser => Denial {
                     reason: no_answer(*why),
                     ..denial
@@ -202,7 +203,7 @@ fn refused(shared: &SharedState, reply: &Packet<'_>, refusal: Refusal) -> Denial
     }
 }
 
-/// RFC 2759 §6.
+/// Describes an MS-CHAP error code (RFC 2759 §6).
 fn ms_chap_error(code: u16) -> String {
     let meaning = match code {
         646 => " (restricted logon hours)",

@@ -105,7 +105,8 @@ fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<
     Ok(())
 }
 
-/// A network that is known to be shared stays out of the row, so that members of an older release do not route it either.
+/// Turns a Framed-IP-Netmask into a route. A network that is known to be shared stays out of the row, so that
+/// members of an older release do not route it either.
 fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut Profile) {
     let Some(network) = profile.network.take() else {
         return;

@@ -41,7 +41,7 @@ pub struct ShardContext {
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
-    /// The rows of those whose actor has not been given them yet.
+    /// The rows of the tunnels that are still waiting to be restored.
     pub(super) takeover: RefCell<Takeover>,
     /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
@@ -62,7 +62,7 @@ pub struct ShardContext {
     pub(super) backlog: Cell<usize>,
     pub(super) entropy: RefCell<Entropy>,
     pub(super) sites: RefCell<Sites>,
-    /// The same for Ethernet pseudowires.
+    /// The dialling state of Ethernet pseudowires.
     pub(super) pseudowires: RefCell<Pseudowires>,
     pub(super) ride_through: RefCell<RideThrough>,
     outputs: RefCell<VecDeque<Output>>,
@@ -110,7 +110,8 @@ impl ShardContext {
         turn.into_iter().chain(self.timers.borrow().poll_timeout()).min()
     }
 
-    /// Mail for a tunnel or session that waits to be restored ends the wait.
+    /// Queues an output. A message for a tunnel or session that is waiting to be restored triggers its
+    /// restore first.
     pub(super) fn emit(&self, output: Output) {
         match &output {
             Output::Deliver(Mail::Tunnel(tunnel, _)) | Output::Offer(Mail::Tunnel(tunnel, _)) => {

@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler";
 /// The result of [`dial`].
 #[derive(Debug)]
 pub enum Found {
-    /// A tunnel with room for one more call.
+    /// A tunnel that can take one more call.
     Tunnel(TunnelId),
     /// A tunnel is being opened: ask again in a moment.
     Opening,
@@ -106,7 +106,7 @@ fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> 
     Found::Opening
 }
 
-/// What this process knows about other LNSs.
+/// Locks this process's health records of remote LNSs.
 pub fn endpoints(shared: &SharedState) -> MutexGuard<'_, Endpoints> {
     shared
         .endpoints
@@ -245,7 +245,8 @@ pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: Socke
     let now = shared.now().monotonic;
     let refusal = (!is_silent && !is_expected).then(|| reason::of(Why::OnwardSilent, &cause));
     endpoints(shared).note_closed(now, tunnel, refusal);
-    // The tunnel that a restarted LNS has forgotten times out long after its successor works.
+    // After an LNS restarts, its old tunnel times out long after a new one works. That timeout must not mark
+    // the LNS as unresponsive.
     let has_successor = || {
         shared
             .directory

@@ -1,5 +1,5 @@
-//! Sends subscribers an LCP Terminate-Request before the LAC is told that their calls end. A CPE that receives one
-//! redials within a second; otherwise it waits for its own keepalive to fail.
+//! Sends subscribers an LCP Terminate-Request before their calls are cleared at the LAC. A CPE that receives
+//! one redials within a second; otherwise it waits for its own keepalive to fail.
 //!
 //! The replies are not awaited, because the calls are being cleared.
 

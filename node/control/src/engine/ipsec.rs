@@ -67,10 +67,11 @@ pub(super) fn admit(
     }
 }
 
-/// The groups for a new tunnel, in tiers from the best to the worst.
+/// Returns the groups that a new tunnel may use, in tiers of decreasing preference.
 pub(super) fn preferred_groups(shared: &SharedState, mode: Option<Mode>, own: Vec<Group>) -> Vec<Vec<Group>> {
     match mode {
-        // As few groups as possible, because only a few can follow the holder's group without making the shares uneven.
+        // Use as few groups as possible. They must stay on the node that holds the IPsec addresses, so many
+        // would unbalance the cluster.
         Some(Mode::Transport)
             if shared.cluster.is_some() && shared.table.published().version() >= EVEN_SHARES_FROM =>
         {

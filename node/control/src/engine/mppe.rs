@@ -41,7 +41,8 @@ pub(super) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profi
     Ok(())
 }
 
-/// The mode that the cluster can keep. A member of an older release would send the session's packets in clear text.
+/// Returns the mode that the cluster can enforce. A member of an older release would send the session's
+/// packets in clear text.
 pub(super) fn supported(shared: &SharedState, mode: Mode) -> Result<Mode, Denial> {
     match mode {
         mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),

@@ -1,5 +1,5 @@
-//! Passes a command (an order) to a session's owner, whichever node that is: a CoA or Disconnect request from RADIUS,
-//! or a probe.
+//! Routes a command to the node that owns a session: a CoA or Disconnect request from RADIUS, or a liveness
+//! check.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::members::remote_orders::{Outcome, RemoteOrder};
 use crate::messages::SessionOrder;
 use crate::peers::Frame;
 
-/// Sends the order to the session's owner, or carries it out on this node. An order can get lost, so the caller repeats
-/// it until it has an [`outcome`].
+/// Sends the command to the session's owner, or executes it on this node. A command can be lost, so the
+/// caller repeats it until it has an [`outcome`].
 pub fn send(shared: &SharedState, order: &RemoteOrder) {
     let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
         return;
@@ -25,10 +25,11 @@ pub fn send(shared: &SharedState, order: &RemoteOrder) {
     }
 }
 
-/// Whether the order is done or has become impossible, according to this node's table. `None` means that it is pending.
+/// Returns whether the command has completed or become impossible, according to this node's table. `None`
+/// means that it is pending.
 pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
     let outcome = order.outcome(row(shared, order).as_deref());
-    // A mark in the row also proves the date, which was committed with it.
+    // If the row records the request's ID, the expiry date was committed with it and needs no check.
     let date = order
         .change
         .expires_unix_s
@@ -37,7 +38,7 @@ pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
     outcome.filter(|outcome| *outcome != Outcome::Done || !lacks_date)
 }
 
-/// Carries out the order if this node owns the session.
+/// Executes the command if this node owns the session.
 pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
     let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
     let Some(ids) = order.ids().filter(is_ours) else {
@@ -54,7 +55,8 @@ pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
     }
 }
 
-/// The row of the order's session. `None` if the session has ended, even if another session has its IDs by now.
+/// Returns the row of the command's session, or `None` if the session has ended, even if another session has
+/// reused its IDs.
 fn row(shared: &SharedState, order: &RemoteOrder) -> Option<Arc<SessionRow>> {
     let (tunnel, session) = order.ids()?;
     let row = shared.directory.session(tunnel, session)?.row;

@@ -1,4 +1,4 @@
-//! What an engine asks its caller to do.
+//! The actions that an engine outputs for its caller to execute.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ pub enum Mail {
     Session(SessionIds, SessionInput),
 }
 
-/// Outputs must be carried out in order.
+/// An action for the engine's caller. Outputs must be executed in order.
 pub enum Output {
     /// Start an actor with a new [`super::TunnelEngine`].
     StartTunnel(TunnelId),
-    /// Deliver no further mail to this actor. It still handles what is in its mailbox.
+    /// Deliver no further messages to this tunnel actor. It still handles those in its mailbox.
     StopTunnel(TunnelId),
     /// Start an actor with a new [`super::SessionEngine`].
     StartSession(SessionIds),
-    /// As [`Self::StopTunnel`].
+    /// Deliver no further messages to this session actor. It still handles those in its mailbox.
     StopSession(SessionIds),
-    /// Deliver this even to a full mailbox. Such mail is bounded at its origin.
+    /// Deliver this message even to a full mailbox. The sender limits the number of such messages.
     Deliver(Mail),
     /// Deliver this unless the mailbox is full. The peer retransmits what is dropped.
     Offer(Mail),
@@ -55,7 +55,8 @@ pub enum Output {
         route: PppRoute,
         /// The frame.
         frame: Vec<u8>,
-        /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot leave before.
+        /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot be sent by
+        /// then.
         fresh_until: Option<Duration>,
     },
     /// Send an Access-Request, and pass the answer to the callback.

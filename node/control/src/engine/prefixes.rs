@@ -123,7 +123,7 @@ pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited>
         })
     };
     let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
-    // Both may be the same /64, which the table has once.
+    // Both prefixes may be the same /64, which the table stores only once.
     inherited.dedup();
     inherited
 }

@@ -30,21 +30,24 @@ use policy::{circuit, lac_of, refusal};
 /// How often pseudowires without a session are checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Sessions are compared with the configuration after each change, and this often in case an order was lost.
+/// Sessions are compared with the configuration after each change, and at this interval in case a command was
+/// lost.
 const COMPARE: Duration = Duration::from_secs(5);
 
-/// The attempts of one shard. This state is not replicated, so a new owner starts without it.
+/// One shard's timers and redial backoffs for pseudowires. This state is not replicated, so a new owner
+/// starts without it.
 #[derive(Debug, Default)]
 pub struct Pseudowires {
     next_look: Duration,
     next_comparison: Duration,
-    /// The configuration and the changes of the index at the last comparison.
+    /// The configuration and the circuit index's change counter at the last comparison.
     compared: (Weak<Config>, u64),
     tunnels: BTreeMap<IpAddr, Patience>,
     sessions: BTreeMap<String, Patience>,
 }
 
-/// If a check is due, opens the pseudowires that are up to this shard, and updates or clears its sessions.
+/// If a check is due, opens the pseudowires that this shard is responsible for, and updates or clears its
+/// sessions.
 pub fn look(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut state = shard.pseudowires.borrow_mut();
@@ -84,7 +87,7 @@ pub fn carrier(
 ) -> Option<(TunnelId, TunnelFacts)> {
     let tunnels = shared.directory.circuits().tunnels(wire.peer?).into_iter();
     let tunnels = tunnels.filter_map(|id| Some((id, shared.directory.tunnel(id)?)));
-    // Anybody can forge the SCCRQ of a half-open tunnel.
+    // The SCCRQ of a half-open tunnel may be forged.
     let is_proven =
         |facts: &TunnelFacts| facts.state == TunnelState::Established || facts.initiator == Initiator::Local;
     // The peer may have opened its tunnel for something else, such as PPP. Then this side dials its own.
@@ -105,7 +108,8 @@ impl Pseudowires {
         match carrier(shared, config, wire) {
             Some((tunnel, facts)) => {
                 let is_ours = is_here(shard, tunnel) && !shared.gate.departures.is_going(tunnel.group());
-                // A static pseudowire has used its attempt on its tunnel, and cannot fail.
+                // For a static pseudowire, the backoff was already applied to its tunnel, and opening the
+                // session cannot fail.
                 if facts.state == TunnelState::Established
                     && is_ours
                     && (wire.is_static() || is_due(self.sessions.entry(wire.name.clone()).or_default()))
@@ -174,7 +178,8 @@ impl Pseudowires {
     }
 }
 
-/// What a session's tunnel must do so that the session matches `wire`. `is_replaced` means that a newer session is open (V-32).
+/// Returns the tunnel command that makes a session match `wire`. `is_replaced` means that a newer session is
+/// open (V-32).
 fn order(
     shared: &SharedState,
     config: &Config,
@@ -222,7 +227,8 @@ fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> 
     }
 }
 
-/// `false` if this side has dialled the tunnel with another transport, port or source address than the pseudowire has.
+/// Returns `false` if this side has dialled the tunnel with a different transport, port or source address
+/// than the pseudowire specifies.
 fn is_as_dialled(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
     let has_ends = || {
         header::transport(&tunnel.peer) == wire.transport()

@@ -166,7 +166,7 @@ fn earlier(
     Some((earlier, facts.row))
 }
 
-/// Tells this node and the other members that the subscriber of a probed session has replied.
+/// Notifies this node and the other members that the subscriber of a probed session has replied.
 pub fn tell_all(shared: &SharedState, ids: SessionIds) {
     if let Some(facts) = shared.directory.session(ids.0, ids.1) {
         let now = shared.now().monotonic.as_millis();

@@ -205,7 +205,8 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) 
     }
 }
 
-/// Such a reply only stands in for a keepalive, and must not take the place of a control message.
+/// Returns whether the packet answers a line quality probe. Such a reply serves only as a keepalive, and must
+/// not displace a control message from the hold queue.
 fn is_probe_reply(packet: &Inbound) -> bool {
     let is_reply =
         |frame| crate::dataplane::probe::Reply::parse(frame).is_some_and(|reply| reply.sender.is_some());

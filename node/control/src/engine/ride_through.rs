@@ -132,7 +132,8 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     true
 }
 
-/// A LAC's tunnel without a subscriber is better given up, so that the LAC tries another LNS.
+/// Returns whether ride-through keeps this tunnel alive. A LAC's tunnel without subscribers is left to time
+/// out, so that the LAC tries another LNS.
 fn is_protected(shared: &SharedState, tunnel: TunnelId, facts: &TunnelFacts) -> bool {
     facts.state == TunnelState::Established
         && shared.directory.undecodable().of_tunnel(tunnel).is_none()

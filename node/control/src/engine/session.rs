@@ -42,7 +42,8 @@ const LOG_TARGET: &str = "holdfast::actors::session";
 
 /// While this node has no lease, a session's timers are postponed by this much.
 const MUTE_RETRY: Duration = Duration::from_millis(100);
-/// The same during a long outage, in which the timers of all sessions become due and would keep the shard busy.
+/// The longer postponement during an outage, in which the timers of all sessions become due and would keep
+/// the shard busy.
 const PAUSED_RETRY: Duration = Duration::from_secs(5);
 
 /// An input of a [`SessionEngine`].
@@ -97,7 +98,8 @@ pub struct SessionEngine {
     shared: Option<Arc<SessionShared>>,
     /// The path MTU to the LAC, and the bytes that the headers need.
     path: Option<(Arc<TunnelShared>, u16)>,
-    /// The counts of data packets that the core knows of: from the subscriber, and all others.
+    /// The data packet counts last passed to the core: those received here from the subscriber, and all
+    /// others.
     data_packets_seen: (u64, u64),
     /// When the last frame from the subscriber arrived, as time since boot.
     heard: Option<Duration>,
@@ -105,11 +107,12 @@ pub struct SessionEngine {
     /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
     traced: Traced,
-    /// After a rejection, the tunnel ignores requests of this session until it is told that a new core has started.
+    /// Whether a new core must announce itself to the tunnel, which ignores this session's rows after a
+    /// rejection until then.
     begins_anew: bool,
     /// The core keeps panicking, so the session waits for its tunnel to clear it.
     given_up: bool,
-    /// The tunnel was told that this session is stuck in IPCP or IPV6CP.
+    /// Whether this session was reported to the tunnel as stuck in IPCP or IPV6CP.
     is_stuck_in_ncp: bool,
     /// The session is being ended because of its expiry date.
     has_expired: bool,
@@ -486,7 +489,7 @@ impl SessionEngine {
             .set_timer(TimerKey::Session(self.tunnel, self.id), deadline);
     }
 
-    /// Like [`Self::wake_at`], but in time for the expiry date.
+    /// Sets the session's timer to `deadline`, or earlier if the expiry date must be checked first.
     fn wake_for(&self, deadline: Option<Duration>) {
         let expiry = self.expiry_wait().map(|wait| self.shard.now().monotonic + wait);
         self.wake_at(deadline.into_iter().chain(expiry).min());

@@ -1,5 +1,5 @@
-//! The engine of a shard: routes packets and the table's verdicts to tunnels and sessions, runs their timers, and
-//! starts and stops them.
+//! The engine of a shard: routes packets and the session table's results to tunnels and sessions, runs their
+//! timers, and starts and stops them.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -55,7 +55,8 @@ impl ShardEngine {
             .note_start(shared.clock.since_boot(), shared.started, waiting);
     }
 
-    /// A packet from the packet thread or from another node. `waiting` more are queued behind it.
+    /// Handles a packet from the packet thread or from another node. `waiting` is the number of packets
+    /// queued behind it.
     pub fn handle_packet(&mut self, packet: Inbound, waiting: usize) {
         self.note_backlog(&packet, waiting);
         let shared = &self.context.shared;
@@ -91,7 +92,7 @@ impl ShardEngine {
         }
     }
 
-    /// An input from the table, from another shard or from an operator.
+    /// Handles an input from the table, from another shard or from an operator.
     pub fn handle_input(&mut self, input: ShardInput) {
         self.stale.note_running(self.context.shared.clock.since_boot());
         match input {
@@ -141,7 +142,8 @@ impl ShardEngine {
         }
     }
 
-    /// An Ethernet pseudowire and a session with an undecodable row have no actor, so their tunnel ends them.
+    /// Passes a command to a session. Ethernet pseudowires and sessions with undecodable rows have no actor,
+    /// so their tunnel ends them.
     fn order_session(&self, ids: SessionIds, order: SessionOrder) {
         let is_served = || self.context.shared.directory.undecodable().serves(ids);
         let clear = |why| {
@@ -226,7 +228,8 @@ impl ShardEngine {
                     return;
                 };
                 if !self.context.has_tunnel(tunnel) {
-                    // The packet thread knows the tunnel, so the table has it, and the order to start it was lost.
+                    // The packet thread has the tunnel, so it is in the table, and the command to start its
+                    // actor was lost.
                     return reclaim_tunnel(&self.context.shared, tunnel);
                 }
                 let input = TunnelInput::Datagram(Some(from), datagram);
@@ -275,7 +278,7 @@ impl ShardEngine {
     /// session that is not in the table has ended.
     fn keep_early(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
         let facts = self.context.shared.directory.session(tunnel, session);
-        // The next LNS has sent this frame before the packet threads knew which session it is for.
+        // The next LNS sent this frame before the packet threads had linked the two legs.
         if let Some((caller, _)) = facts
             .as_ref()
             .and_then(|facts| SessionKind::of(&facts.row).caller())
@@ -289,7 +292,8 @@ impl ShardEngine {
         if self.context.takeover.borrow().is_waiting(tunnel)
             && facts.as_ref().is_some_and(|facts| facts.row.is_open())
         {
-            // No actor awaits an Echo-Reply yet, and those to probes would have all tunnels restored at once.
+            // Drop Echo-Replies. No actor awaits one yet, and replies to probes would trigger the restore of
+            // all tunnels at once.
             if probe::Reply::parse(&frame).is_none() {
                 self.context
                     .tell_session((tunnel, session), SessionInput::Frame(frame));
@@ -342,7 +346,7 @@ impl ShardEngine {
         }
     }
 
-    /// The group's tunnels have been restored, so the packets that waited for them can be handled.
+    /// Handles the packets that were held until the group's tunnels were restored.
     fn replay(&self, group: Group) {
         for packet in relay::on_group_taken(&self.context, group) {
             self.deliver(packet, true);
@@ -361,7 +365,8 @@ impl ShardEngine {
             None => match refusal {
                 // The tunnel that was to be restored has left the table.
                 None | Some(Refusal::NoTunnel(_)) => tunnel::stop(&self.context, tunnel),
-                // Another tunnel has taken the new tunnel's ID or key meanwhile, or the proposed life is outdated.
+                // Another tunnel has taken the new tunnel's ID or key meanwhile, or the proposed generation
+                // is outdated.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotBorn);
                     tracing::debug!(target: LOG_TARGET, %tunnel, %refusal, "the session table rejected the new tunnel");
@@ -370,8 +375,8 @@ impl ShardEngine {
         }
     }
 
-    /// Estimates how many packets of admitted tunnels wait. SCCRQs are left out, or a flood of them would keep all LACs
-    /// out.
+    /// Estimates how many packets of admitted tunnels are queued. SCCRQs are excluded, because a flood of
+    /// them would otherwise block the admission of all LACs.
     fn note_backlog(&mut self, taken: &Inbound, waiting: usize) {
         let is_of_tunnel = relayed::tunnel_of(taken).is_some();
         self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
@@ -383,9 +388,9 @@ impl ShardEngine {
 /// Why a shard restores its tunnels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// The process has just taken its groups, so the lives in the table are unused.
+    /// The process has just taken its groups, so the generations in the table are unused.
     AtStart,
-    /// The shard's actors have died. Each tunnel needs a new life, which fences off what they had proposed.
+    /// The shard's actors have died. Each tunnel needs a new generation, which fences off their proposals.
     AfterCrash,
 }
 
@@ -410,7 +415,8 @@ pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) ->
     }
 }
 
-/// Proposes a new life (a fencing token) for a tunnel. The shard restores the tunnel once the table has accepted it.
+/// Proposes a new generation (a fencing token) for a tunnel. The shard restores the tunnel once the table has
+/// accepted it.
 pub(super) fn reclaim_tunnel(shared: &SharedState, tunnel: TunnelId) {
     let Some(life) = shared.new_life(tunnel) else {
         return;

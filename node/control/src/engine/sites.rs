@@ -88,7 +88,7 @@ pub fn look(shard: &ShardContext) {
 }
 
 impl Sites {
-    /// Dials a site that has neither a tunnel nor a session, if that is up to this shard.
+    /// Dials a site that has neither a tunnel nor a session, if this shard is responsible for it.
     fn dial(&mut self, shard: &ShardContext, site: &SiteConfig, callable: &CallableTunnels) {
         let all = &mut self.attempts;
         match &site.lac {
@@ -143,7 +143,7 @@ fn see_to(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
     dialler::dial(shard, target);
 }
 
-/// The far end at each of its addresses. `None`: a DNS lookup is still running.
+/// Returns a target for each address of the site, or `None` while a DNS lookup is running.
 fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
     let (mut listed, mut is_pending) = (Vec::new(), false);
     for target in Target::of_site(site) {
@@ -186,7 +186,7 @@ fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketA
     all.get(next).copied()
 }
 
-/// Why this node dials no site at all.
+/// Returns why the cluster's version or this node's state prevents dialling the site.
 fn hindrance(shared: &SharedState, site: &SiteConfig) -> Option<&'static str> {
     if shared.table.published().version() < SITES_FROM {
         return Some("a cluster member runs an older version that does not support site-to-site tunnels");

@@ -1,5 +1,4 @@
-//! Detects the packets that have waited in a shard's inbox during a stall of its thread or before its start, and that would now restart a
-//! call's setup. This module is pure.
+//! Detects outdated setup packets that were queued while a shard's thread was stalled or had not started.
 //!
 //! Meanwhile the sender has retransmitted them, perhaps to a new owner that has completed the setup. An old
 //! Configure-Request would make that session renegotiate (RFC 1661 §4.1).
@@ -18,7 +17,7 @@ pub struct StalePackets {
     resumed: Option<Duration>,
     /// The packets at the front of the inbox that arrived during a stall.
     left: usize,
-    /// Those packets have waited so briefly that an SCCRQ has not been retransmitted yet.
+    /// Whether the stale packets are so recent that an SCCRQ among them has not been retransmitted yet.
     keeps_sccrqs: bool,
 }
 
@@ -30,8 +29,8 @@ impl StalePackets {
         }
     }
 
-    /// The thread starts on an inbox that has `waiting` packets, and has been receiving since `opened`. Their PPP setup frames
-    /// are stale however short that was, because the sessions of a node that has just died restart their negotiation.
+    /// Records that the thread starts with `waiting` packets, received since `opened`. PPP setup frames among
+    /// them are always stale, because the sessions of a node that has just died restart their negotiation.
     pub fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
         self.left = waiting;
         self.keeps_sccrqs = now < opened + SETUP_LIFE;

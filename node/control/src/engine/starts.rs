@@ -1,9 +1,11 @@
-//! Decides when the actors of a shard's sessions start, so that a crowd of them cannot overload the control thread.
+//! Paces the start of session actors and new tunnels, so that a burst cannot overload a shard's control
+//! thread.
 //!
-//! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies for seconds. A few
-//!   start in each turn instead.
-//! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the retransmissions then
-//!   take the CPU. Only a window of calls negotiates, and the others wait in the order of their arrival.
+//! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies
+//!   for seconds. A few start in each turn instead.
+//! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
+//!   retransmissions then use up the CPU. Only a window of calls negotiates, and the others wait in FIFO
+//!   order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,9 +23,10 @@ use crate::lns::mppe;
 /// The range of [`Limits::negotiations`].
 const NEGOTIATIONS_MIN: usize = 256;
 const NEGOTIATIONS_MAX: usize = 512;
-/// With this many calls in the window, the limits follow the speed of the host.
+/// From this many calls in the window, the limits adapt to the speed of the host.
 const CROWD: usize = NEGOTIATIONS_MIN / 4;
-/// A call that takes longer than this many changes of the table waits for its CPE or for RADIUS, and leaves the window.
+/// A call leaves the window after this multiple of the commit latency, because it must be waiting for its CPE
+/// or for RADIUS.
 const PATIENCE_CHANGES: u32 = 16;
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// PPP's restart timer (RFC 1661 §4.6).
@@ -31,18 +34,21 @@ const PATIENCE_MAX: Duration = Duration::from_secs(3);
 /// The range of [`Limits::new_tunnels`].
 const NEW_TUNNELS_MIN: usize = 8;
 const NEW_TUNNELS_MAX: usize = 32;
-/// A change that has waited for an election says nothing about the next ones.
+/// The longest admission period for tunnels. A commit that an election has delayed does not predict later
+/// commits.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
-/// A LAC may place its calls much later than the table has accepted the tunnel. After a full window, the period is at least this long.
+/// The shortest admission period after the window was full. A LAC may place its calls long after the table
+/// has accepted its tunnel.
 const TUNNEL_PERIOD_BUSY: Duration = Duration::from_millis(200);
-/// How long a full window or a slow change counts. Single changes are quick even on a busy node.
+/// How long a full window or a slow commit affects the limits. Individual commits can be quick even on a busy
+/// node.
 const MEMORY: Duration = Duration::from_secs(2);
-/// The calls of one LAC must not keep the tunnels of all others out.
+/// How long queued calls may delay new tunnels, so that one LAC's calls cannot block all other LACs.
 const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
 const OPEN_PER_TURN: usize = 128;
 
-/// What an actor starts from: see [`super::SessionInput::Restore`].
+/// The parameters of a session actor's start; see [`super::SessionInput::Restore`].
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) row: Arc<SessionRow>,
@@ -50,19 +56,20 @@ pub(super) struct Start {
     pub(super) is_new: bool,
 }
 
-/// How much one shard begins at a time.
+/// One shard's limits on concurrent setups.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// Calls that negotiate at the same time.
     pub(super) negotiations: usize,
-    /// Tunnels that are opened while the table makes one change. Their calls reach the window only four changes later.
+    /// Tunnels that are opened per commit latency. Their calls reach the window only four commits later.
     pub(super) new_tunnels: usize,
     /// No tunnel is opened while more changes than this wait for the table.
     pub(super) table_waiting: usize,
 }
 
 impl Limits {
-    /// A host that applies fewer changes per log entry also begins less.
+    /// Derives the limits from the number of changes per log entry, so that a slower host starts fewer
+    /// setups.
     fn of(entry_capacity: usize) -> Self {
         Self {
             negotiations: (2 * entry_capacity).clamp(NEGOTIATIONS_MIN, NEGOTIATIONS_MAX),
@@ -78,13 +85,13 @@ impl Default for Limits {
     }
 }
 
-/// See the module.
+/// A shard's queues of sessions that wait to start, its negotiation window, and its tunnel admission period.
 #[derive(Debug, Default)]
 pub(super) struct Starts {
     pub(super) limits: Limits,
     open: BTreeMap<SessionIds, Start>,
     calls: BTreeMap<SessionIds, Start>,
-    /// The order of `calls`. Some may be gone.
+    /// The arrival order of `calls`. It may include calls that have been removed.
     queue: VecDeque<SessionIds>,
     window: BTreeSet<SessionIds>,
     /// When each call entered the window, the earliest first. Some may have left it.
@@ -95,16 +102,16 @@ pub(super) struct Starts {
     busy_until: Duration,
     /// Until then, new tunnels are expected to bring calls.
     calls_until: Duration,
-    /// The longest time that a change of the table has taken lately.
+    /// The highest recent commit latency.
     slowest: Duration,
     slowest_until: Duration,
 }
 
 impl Starts {
-    /// Keeps a session for later, or returns it if its actor is to start now.
+    /// Queues a session, or returns it if its actor must start now.
     pub(super) fn offer(&mut self, now: Duration, ids: SessionIds, start: Start) -> Option<Start> {
         let row = &start.row;
-        // The traffic of an anchored session needs the actor, which reserves numbers and keys.
+        // The traffic of an anchored session needs the actor, which reserves sequence numbers and keys.
         let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
         match (SessionKind::of(row), row.is_open()) {
             (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),
@@ -121,7 +128,8 @@ impl Starts {
         }
     }
 
-    /// Sets the limits. Tunnels that bring few calls are cheap, so lower limits would only make their LACs give up.
+    /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
+    /// cheap, so lower limits would only make their LACs give up.
     pub(super) fn follow_speed(&mut self, now: Duration, entry_capacity: usize) -> Limits {
         if self.window.len() >= CROWD {
             self.calls_until = now + MEMORY;
@@ -138,7 +146,7 @@ impl Starts {
         !self.calls.is_empty() || self.window.len() >= self.limits.negotiations
     }
 
-    /// Whether new tunnels wait for the calls.
+    /// Returns whether new tunnels must wait because the negotiation window is full.
     pub(super) fn delays_tunnels(&self, now: Duration) -> bool {
         self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
     }
@@ -162,17 +170,17 @@ impl Starts {
         self.new_tunnels += 1;
     }
 
-    /// Whether this call waits for room in the window.
+    /// Returns whether this call waits for a slot in the window.
     pub(super) fn is_queued(&self, ids: SessionIds) -> bool {
         self.calls.contains_key(&ids)
     }
 
-    /// Takes out a session that waits.
+    /// Removes and returns a queued session.
     pub(super) fn take(&mut self, ids: SessionIds) -> Option<Start> {
         self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
     }
 
-    /// A call is online or has ended.
+    /// Frees the window slot of a call that is online or has ended.
     pub(super) fn finish(&mut self, ids: SessionIds) {
         self.window.remove(&ids);
     }
@@ -182,7 +190,7 @@ impl Starts {
         !self.open.is_empty() || !self.calls.is_empty()
     }
 
-    /// The sessions that start in this turn. `table_took` is the time that the table needs for a change at present.
+    /// Returns the sessions that start in this turn. `table_took` is the current commit latency.
     pub(super) fn take_due(&mut self, now: Duration, table_took: Duration) -> Vec<(SessionIds, Start)> {
         if table_took >= self.slowest || now >= self.slowest_until {
             (self.slowest, self.slowest_until) = (table_took, now + MEMORY);
@@ -229,7 +237,7 @@ mod tests {
             .expect("not zero")
     }
 
-    /// Returns how many start at once.
+    /// Offers sessions, and returns how many start immediately.
     fn offer(starts: &mut Starts, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
         let row = Arc::new(row);
         let start = || Start {

@@ -52,7 +52,8 @@ pub trait Clock: Debug + Send + Sync {
     }
 }
 
-/// What the engines get from the daemon, or from the simulation.
+/// The configuration, session table, shard queues, cluster view, clock and metrics that the daemon or the
+/// simulation provides to the engines.
 #[derive(Debug)]
 pub struct Surroundings {
     /// The configuration in force. A reload swaps it.
@@ -71,7 +72,8 @@ pub struct Surroundings {
     pub metrics: Arc<Metrics>,
 }
 
-/// The state that all shards share. It dereferences to its [`Surroundings`].
+/// The node-wide state of the control plane: users and pools, admission, and the health of remote LNSs. It
+/// dereferences to its [`Surroundings`].
 #[derive(Debug)]
 pub struct SharedState {
     surroundings: Surroundings,
@@ -83,7 +85,7 @@ pub struct SharedState {
     pub endpoints: Mutex<Endpoints>,
     /// When the process began to receive packets, as time since boot.
     pub(super) started: Duration,
-    /// The low half of the next life of a restarted tunnel.
+    /// The low half of the next generation for a restarted tunnel.
     next_life: AtomicU32,
 }
 
@@ -166,7 +168,8 @@ impl SharedState {
             .map_or(Duration::MAX, |cluster| cluster.traffic_reported_until())
     }
 
-    /// The state of a process that finds `table` on its disk. For `carries`, see [`Gate::carries`].
+    /// Builds the state at process start, from the `table` loaded from disk. For `carries`, see
+    /// [`Gate::carries`].
     pub fn new(surroundings: Surroundings, table: &Table, carries: bool) -> Self {
         let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());
         let Stocks { pools, prefixes } = stocks(&config, surroundings.cluster.as_deref(), table, now);
@@ -237,12 +240,12 @@ impl SharedState {
         }
     }
 
-    /// Queues an order for a tunnel of any shard of this node.
+    /// Queues a command for a tunnel of any shard of this node.
     pub fn order_tunnel(&self, tunnel: TunnelId, order: TunnelOrder) {
         self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
     }
 
-    /// Queues an order for a session of any shard of this node.
+    /// Queues a command for a session of any shard of this node.
     pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionOrder) {
         self.shard_of(tunnel).send(ShardInput::Session {
             tunnel,
@@ -320,7 +323,8 @@ impl SharedState {
         &self.shards[tunnel.shard(self.shards.len())]
     }
 
-    /// A life that is higher than every earlier one of this epoch. `None` if another node owns the tunnel.
+    /// Returns a generation that is higher than every earlier one of this epoch, or `None` if another node
+    /// owns the tunnel.
     pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
         Some(Life::within(epoch, self.next_life.fetch_add(1, Relaxed)))
@@ -366,7 +370,7 @@ impl SharedState {
     }
 }
 
-/// The networks that the pools hand out, without those that are in use according to the table.
+/// Builds the IPv4 and IPv6 pools, and marks the networks that the table has in use.
 fn stocks(config: &Config, cluster: Option<&dyn ClusterView>, table: &Table, now: Duration) -> Stocks {
     let mut pools = Pools::new(&config.pools, &config.users);
     let mut prefixes = Prefixes::new(&config.pools, &config.users);

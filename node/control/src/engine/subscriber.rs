@@ -177,7 +177,8 @@ fn assign(
         }
     };
     if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
-        // Otherwise its end would cancel the reservation that is now this session's.
+        // Otherwise the end of the displaced session would cancel the reservation that now belongs to this
+        // one.
         shared.directory.unreserve(displaced.session);
     }
     if let Some(earlier) = shared

@@ -29,7 +29,7 @@ pub struct PanicHistory {
 }
 
 impl PanicHistory {
-    /// Notes a panic; `true` if the actor should be given up.
+    /// Records a panic. Returns `true` if the actor is in a panic loop and must be closed.
     pub fn panicked(&mut self, now: Duration) -> bool {
         self.recent.retain(|at| now.saturating_sub(*at) < PANIC_WINDOW);
         self.recent.push(now);

@@ -1,7 +1,8 @@
-//! Decides when a shard restores the tunnels that it has taken over.
+//! Paces the restore of tunnels after a failover.
 //!
-//! Restoring a tunnel reads the rows of all its sessions. With 100,000 sessions, the last tunnel would leave its LAC without
-//! an answer for seconds. So only a part is restored in each turn, and a tunnel that gets a message is restored at once.
+//! Restoring a tunnel reads the rows of all its sessions. With 100,000 sessions, the last tunnel would leave
+//! its LAC without an answer for seconds. So only some tunnels are restored in each turn, and a tunnel that
+//! gets a message is restored immediately.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use holdfast_protocol::TunnelId;
 
 use crate::messages::Image;
 
-/// Sessions whose tunnels are restored in one turn of 10 ms without having a message.
+/// The restore budget for one turn of 10 ms, in sessions. Tunnels that get a message are exempt.
 const SESSIONS_PER_TURN: usize = 512;
 
-/// See the module.
+/// The tunnels of a shard that are waiting to be restored.
 #[derive(Debug, Default)]
 pub(super) struct Takeover {
     waiting: BTreeMap<TunnelId, Box<Image>>,
@@ -20,7 +21,8 @@ pub(super) struct Takeover {
 }
 
 impl Takeover {
-    /// Keeps a tunnel for later, or returns it if it is to be restored now. A new tunnel has no sessions and never waits.
+    /// Queues a tunnel, or returns it if it must be restored now. A new tunnel has no sessions and never
+    /// waits.
     pub(super) fn offer(&mut self, id: TunnelId, image: Box<Image>) -> Option<Box<Image>> {
         if self.sessions_in_turn >= SESSIONS_PER_TURN && !image.sessions.is_empty() {
             return self.waiting.insert(id, image).and(None);
@@ -29,7 +31,7 @@ impl Takeover {
         Some(image)
     }
 
-    /// Takes out a tunnel that waits.
+    /// Removes and returns a queued tunnel.
     pub(super) fn take(&mut self, id: TunnelId) -> Option<Box<Image>> {
         self.waiting.remove(&id)
     }

@@ -21,7 +21,7 @@ const EARLY_MAX: usize = 64;
 /// How long buffered lines stay valid, in microseconds.
 const EARLY_US: u64 = 120_000_000;
 
-/// An event of a session.
+/// A session event that can be traced.
 #[derive(Debug)]
 pub enum Said<'a> {
     /// A frame from the subscriber.

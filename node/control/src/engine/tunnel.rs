@@ -39,7 +39,7 @@ use crate::table::ReplyTo;
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel";
 
-/// How many orders may wait until the tunnel is restored. Further orders are dropped.
+/// How many commands may wait until the tunnel is restored. Further commands are dropped.
 const ORDERS_WAITING_MAX: usize = 16;
 
 /// An input of a [`TunnelEngine`].
@@ -47,13 +47,14 @@ const ORDERS_WAITING_MAX: usize = 16;
 pub enum TunnelInput {
     /// Start, or start again, from these rows.
     Restore(Box<Image>),
-    /// The supervisor has restarted the actor, or the actor succeeds one that has used the current life.
+    /// The supervisor has restarted the actor, or the actor replaces one that has used the current
+    /// generation.
     Restarted,
     /// A control message, with its source if that may differ from the peer.
     Datagram(Option<SocketAddr>, Vec<u8>),
     /// The table's answer to a change.
     Verdict {
-        /// The life of the core that proposed the change.
+        /// The generation of the core that proposed the change.
         life: Life,
         /// The revision of the change.
         revision: u64,
@@ -68,7 +69,8 @@ pub enum TunnelInput {
     Request(SessionId, SessionRequest),
     /// A command from a session, an operator or another part of the node.
     Order(TunnelOrder),
-    /// Mail for one of the tunnel's sessions, which does not exist here before the tunnel is restored.
+    /// An input for one of the tunnel's sessions. It goes through the tunnel, because the session's actor
+    /// exists only after the tunnel is restored.
     ForSession(SessionId, Box<SessionInput>),
     /// Send the next Terminate-Requests.
     Goodbye(Box<Goodbye>),
@@ -87,7 +89,8 @@ pub struct TunnelEngine {
     id: TunnelId,
     /// `None` while the tunnel waits to be restored.
     core: Option<Box<Tunnel>>,
-    /// The life of the latest core, even if that core was dropped. Verdicts for other lives are ignored.
+    /// The generation of the latest core, even if that core was dropped. Results for other generations are
+    /// ignored.
     life: Option<Life>,
     peer: SocketAddr,
     local: Option<SocketAddr>,
@@ -100,12 +103,12 @@ pub struct TunnelEngine {
     under_way: UnderWayFlag,
     /// Sessions whose PPP negotiation was under way when the tunnel was restored.
     begun: BTreeSet<SessionId>,
-    /// Orders that arrived while there was no core.
+    /// Commands that arrived while there was no core.
     waiting: Vec<TunnelOrder>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<Audit>>,
-    /// When the last outage ended that this actor has audited, in the table's elapsed time.
+    /// The end of the last outage that this actor has audited, in the table's elapsed time.
     outage_ms: u64,
 }
 
@@ -130,7 +133,8 @@ pub(super) fn start_due(shard: &ShardContext) {
     }
 }
 
-/// Starts an actor that asks the table for a new life, until it has one, and restores the tunnel then.
+/// Starts an actor that requests a new generation from the table, retrying if necessary, and then restores
+/// the tunnel.
 pub(super) fn start_with_new_life(shard: &ShardContext, id: TunnelId) {
     start_actor(shard, id);
     shard.tell_tunnel(id, TunnelInput::Restarted);
@@ -252,7 +256,7 @@ impl TunnelEngine {
         self.resume(work);
     }
 
-    /// The same for work that brings no new call, and so needs no look at the limits.
+    /// Like [`Self::run`], but skips the check of the call limits. Only for work that cannot start a call.
     fn resume(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
@@ -468,7 +472,8 @@ impl TunnelEngine {
         self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
     }
 
-    /// Sends a StopCCN, after a Terminate-Request to each subscriber. The order may be repeated meanwhile.
+    /// Sends a Terminate-Request to each subscriber, and then a StopCCN. Repeated calls in the meantime are
+    /// ignored.
     fn close(&mut self, result: ResultCode, cause: u32) {
         let is_over = |core: &Tunnel| matches!(core.state(), TunnelState::Closing | TunnelState::Closed);
         if !self.core.as_deref().is_some_and(is_over) && !std::mem::replace(&mut self.closing, true) {

@@ -1,4 +1,4 @@
-//! What the configuration says about an L2TPv3 tunnel, and the reports of its failures.
+//! Looks up the configured settings of an L2TPv3 tunnel, and logs digest failures.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ pub(super) fn is_supported(shared: &SharedState) -> bool {
     shared.table.published().version() >= L2TPV3_FROM
 }
 
-/// This side's values for a new control connection.
+/// Generates the router ID, ID suffix and nonce for a new control connection.
 pub(super) fn fresh(shard: &ShardContext, config: &Config) -> Local {
     let id_suffix = shard.entropy.borrow_mut().next_u16();
     Local {
@@ -31,8 +31,8 @@ pub(super) fn fresh(shard: &ShardContext, config: &Config) -> Local {
     }
 }
 
-/// `None` if the tunnel's `[[lac]]` or `[[site]]` has been removed. After a `[[lac]]` has been renamed, the one that now
-/// matches the peer counts.
+/// Returns a tunnel's L2TPv3 settings, or `None` if its `[[lac]]` or `[[site]]` has been removed. If a
+/// `[[lac]]` has been renamed, the section that now matches the peer applies.
 pub(super) fn settings(
     shared: &SharedState,
     tunnel: TunnelId,
@@ -66,7 +66,8 @@ pub(super) fn settings(
     Some(V3Settings { secrets, cookie })
 }
 
-/// The peer gets no answer, so the operator has only this report.
+/// Counts and logs a message that failed the digest check. The peer gets no reply, so this is the operator's
+/// only evidence.
 pub(super) fn report_digest(shared: &SharedState, peer: SocketAddr, error: DigestError) {
     shared.metrics.count(Counter::DigestRefused);
     throttled!(

@@ -30,95 +30,97 @@ use super::wanted::Wanted;
 use crate::io::TunLink;
 use crate::io::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
-/// Metric of what is announced as usual.
+/// Metric of routes that are announced normally.
 pub const METRIC_READY: u32 = 100;
-/// Metric of what another node announces as usual, and this one by a path that is a little longer.
+/// Metric of backup routes for another node's sessions. They are announced with a slightly longer AS path.
 pub const METRIC_FALLBACK: u32 = 150;
-/// Metric of what is announced with a longer AS path.
+/// Metric of last-resort routes, which are announced with the longest AS path.
 pub const METRIC_LAST_RESORT: u32 = 200;
 
-/// How much the node has to say to the routers.
+/// Which routes the node announces, and with what preference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// Nothing: it has not caught up with the table, or is about to stop.
+    /// No routes: the node has not caught up with the session table, or is about to stop.
     #[default]
     Withdrawn,
-    /// Address and pool, by a longer AS path: it has no quorum, or no way to the LACs that others reach, and forwards for
-    /// those who have nobody else.
+    /// The anycast addresses and pools, with a longer AS path. The node has no quorum, or cannot reach LACs
+    /// that other nodes reach, so it should get traffic only if no other node can take it.
     LastResort,
-    /// Address, pool and slices.
+    /// The anycast addresses, the pools and this node's slices.
     Ready,
 }
 
-/// What is to be announced: the whole, not a change.
+/// The complete desired state of the announcements, as opposed to a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
-    /// Whether, and how eagerly.
+    /// The announcement level.
     pub standing: Standing,
     /// The pools and blocks.
     pub wholes: BTreeSet<IpNet>,
-    /// The slices of our groups; of no effect unless ready.
+    /// The slices of this node's groups. They are announced only when the node is ready.
     pub slices: BTreeSet<IpNet>,
-    /// Our groups.
+    /// The groups that this node owns.
     pub owned: BTreeSet<Group>,
 }
 
 /// Changes of the networks outside the pools and blocks: each with the group of its session, or `None` if it is gone.
 pub type OutsideChanges = BTreeMap<IpNet, Option<Group>>;
 
-/// Whoever passes announcements to the routers.
+/// A backend that announces routes to the routers.
 pub trait Announcer: Send {
-    /// Does a bounded part of the work, and returns whether all is done. To be called again until then, and every now and
-    /// then in any case.
+    /// Applies a bounded batch of route changes, and returns whether all are done. Must be called again until
+    /// then, and periodically afterwards.
     ///
     /// # Errors
-    /// What could not be announced or withdrawn. The changes are remembered.
+    /// Some routes could not be announced or withdrawn. They are retried on the next call.
     fn announce(&mut self, wanted: &Announcement, outside: OutsideChanges) -> Result<bool, AnnounceError>;
 }
 
-/// Why something is not announced as it should be.
+/// A failure to update the announced routes.
 #[derive(Debug, thiserror::Error)]
 pub enum AnnounceError {
-    /// A route was refused.
+    /// The kernel rejected one or more route changes.
     #[error(
         "cannot update {failed} of the kernel routes that BIRD announces; the first is {to} in table \
          {table}: {source}"
     )]
     Route {
-        /// The first of them.
+        /// The first route that failed.
         to: IpNet,
-        /// The table.
+        /// The kernel routing table.
         table: u32,
-        /// How many.
+        /// The number of routes that failed.
         failed: usize,
-        /// What the kernel said of the first.
+        /// The kernel's error for the first route.
         source: io::Error,
     },
 }
 
-/// BIRD, by way of a kernel table.
+/// Announces routes by adding them to the kernel table that BIRD reads.
 #[derive(Debug)]
 pub struct BirdTable {
     netlink: Netlink,
     link: TunLink,
     table: u32,
     wanted: Wanted,
-    /// What the kernel has, with its metric, and the value of `restored` when it was added.
+    /// The routes in the kernel table, by prefix and metric, each with the value of `restored` when it was
+    /// added.
     present: BTreeMap<(IpNet, u32), u64>,
-    /// `present` is what the process before has left, whose fast path serves until this one is ready.
+    /// Whether `present` was inherited from the previous process, whose fast path keeps forwarding until this
+    /// process is ready.
     is_left: bool,
-    /// How often the link was restored, and the count that was last noticed: the kernel drops the routes of a
-    /// link that is set down.
+    /// Counts how often the link was set up again; `seen` is the last value processed. The kernel deletes a
+    /// link's routes when it goes down.
     restored: Arc<AtomicU64>,
     seen: u64,
 }
 
 impl BirdTable {
-    /// For routes through `link` in `table`. `always` is what a ready node announces whatever else: the anycast
-    /// addresses. `restored` is counted up whenever the link is set up again.
+    /// Opens the announcer for routes through `link` in `table`. `always` holds the anycast addresses, which
+    /// a ready node always announces. `restored` is incremented whenever the link is set up again.
     ///
     /// # Errors
-    /// No netlink socket.
+    /// The netlink socket cannot be opened.
     pub fn open(link: TunLink, table: u32, always: Vec<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
         let netlink = Netlink::open()?;
         let seen = restored.load(Ordering::Acquire);
@@ -151,7 +153,8 @@ impl BirdTable {
         }
     }
 
-    /// Gives a network the route that it should have. It adds before it removes, so that a change of metric leaves no gap.
+    /// Brings the kernel route for `net` to the desired state. Adds before it removes, so that a change of
+    /// metric leaves no gap.
     fn settle(&mut self, net: IpNet) -> io::Result<()> {
         let wanted = self.wanted.metric(net).map(|metric| (net, metric));
         let mut added = Ok(());

@@ -27,31 +27,31 @@ use crate::io::netlink::Netlink;
 /// No interface has this index.
 const NO_INTERFACE: u32 = i32::MAX as u32;
 
-/// Why nobody watches.
+/// A fatal error of the watch process.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchError {
-    /// Root or this user runs a watch for the device already.
+    /// Root or this user already runs a watch process for the device.
     #[error(
         "TUN device {device} already has a watch process, which listens on @{} in this network namespace. \
          Only one is needed; to replace it, find it with \"ss -xlp\" and stop it first",
         line::name(device)
     )]
     Taken {
-        /// Whose beats were to be heard.
+        /// The name of the TUN device.
         device: String,
     },
-    /// It could not do the one thing that it is for.
+    /// The process lacks the permission to set a link down.
     #[error(
         "no permission to set a link down: the watch process needs CAP_NET_ADMIN in the daemon's network \
          namespace"
     )]
     NotPermitted,
-    /// Anything else that a healthy host does not refuse.
+    /// A system call failed unexpectedly.
     #[error("the watch process failed: {step}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// What the kernel said.
+        /// The operating system's error.
         source: io::Error,
     },
 }
@@ -60,27 +60,28 @@ struct Beside {
     device: String,
     listener: Listener,
     server: Option<FromServer>,
-    /// A connection that has sent no heartbeat yet. It may be a second watch that only checks whether this one exists.
+    /// A connection that has sent no heartbeat yet. It may be a second watch process that only checks whether
+    /// this one exists.
     newcomer: Option<FromServer>,
-    /// Whether the server has been announced.
+    /// Whether the daemon's connection has been logged.
     greeted: bool,
-    /// A stranger has connected: said once.
+    /// Whether a connection from another user has been logged. That is logged only once.
     refused: bool,
     watch: Watch,
     netlink: Netlink,
-    /// Of the server's device, once it has told.
+    /// The index of the daemon's TUN device, from its heartbeats.
     interface: u32,
-    /// When the last beat came before the link was set down, until the next one.
+    /// The time of the last heartbeat before the link was set down. Cleared by the next heartbeat.
     silent_since: Option<Duration>,
     heard: Duration,
 }
 
-/// Watches over the server with this TUN device until SIGTERM or SIGINT.
+/// Monitors the daemon with this TUN device until SIGTERM or SIGINT.
 ///
-/// To be called before any thread is started.
+/// Must be called before any thread is started.
 ///
 /// # Errors
-/// What keeps it from watching.
+/// The watch process cannot start or continue.
 pub fn run(device: &str) -> Result<(), WatchError> {
     let signals = helper::signals([Signal::SIGTERM, Signal::SIGINT]).map_err(failed("signalfd"))?;
     let netlink = permitted_netlink()?;
@@ -113,7 +114,8 @@ pub fn run(device: &str) -> Result<(), WatchError> {
     beside.serve(&signals)
 }
 
-/// By which links can be set down. The kernel looks at the permission before it looks for the interface.
+/// Opens a netlink socket and verifies that it may set links down. The test uses a nonexistent interface,
+/// because the kernel checks the permission first.
 fn permitted_netlink() -> Result<Netlink, WatchError> {
     let io = |source| WatchError::Io {
         step: "netlink",
@@ -127,27 +129,27 @@ fn permitted_netlink() -> Result<Netlink, WatchError> {
 }
 
 impl Beside {
-    /// Until a signal ends it.
+    /// Runs the main loop until a signal arrives.
     fn serve(&mut self, signals: &SignalFd) -> Result<(), WatchError> {
         loop {
             self.sleep(signals)?;
             if signals.read_signal().map_err(failed("signalfd"))?.is_some() {
                 return Ok(());
             }
-            // What has arrived comes before the time that has passed.
+            // Process received heartbeats before checking the timeout.
             self.accept();
             self.hear();
             self.hear_newcomer();
             self.watch.handle_timeout(clock::since_boot());
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
-                // Not with our patience.
+                // The watch process has no kill timeout.
                 Some(Action::Kill) | None => {}
             }
         }
     }
 
-    /// Until there is something to read or the watch wants to look.
+    /// Blocks until a descriptor is readable or the next timeout is due.
     fn sleep(&self, signals: &SignalFd) -> Result<(), WatchError> {
         let mut fds = vec![
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
@@ -161,10 +163,10 @@ impl Beside {
         }
     }
 
-    /// One at a time, so that strangers who connect again and again keep nobody from being heard.
+    /// Accepts one connection per loop iteration, so that a connection flood cannot starve the heartbeats.
     fn accept(&mut self) {
         match self.listener.accept() {
-            // A server whose connection is dropped here connects again with its next heartbeat.
+            // A daemon whose connection is dropped here reconnects with its next heartbeat.
             Some(Ok(newcomer)) => {
                 self.hear_newcomer();
                 self.newcomer = Some(newcomer);
@@ -186,7 +188,7 @@ impl Beside {
                 None => return,
                 Some(Word::Beat(beat)) => self.handle_beat(beat),
                 Some(Word::Farewell) => {
-                    // Its device is gone with it, and there is nothing to say.
+                    // The TUN device disappears with the daemon, so there is nothing to do or log.
                     self.watch.handle_farewell();
                     self.silent_since = None;
                     self.server = None;
@@ -195,7 +197,8 @@ impl Beside {
         }
     }
 
-    /// A server connects again only when its last connection is closed or its last process has ended, so its first heartbeat replaces the old one.
+    /// Reads from the pending connection. A daemon reconnects only after its previous connection or process
+    /// has ended, so the first heartbeat makes this connection replace the old one.
     fn hear_newcomer(&mut self) {
         match self.newcomer.as_ref().and_then(FromServer::hear) {
             None => {}
@@ -215,7 +218,7 @@ impl Beside {
         self.greet();
     }
 
-    /// Says whom we hear, and that we hear him again.
+    /// Logs the first heartbeat of a connection, and the resumption of heartbeats after a timeout.
     fn greet(&mut self) {
         if let Some(since) = self.silent_since.take() {
             let seconds = (self.heard - since).as_secs_f64();
@@ -229,7 +232,7 @@ impl Beside {
         self.greeted = true;
         let device = &self.device;
         match server.pid {
-            // Of another PID namespace.
+            // The daemon is in another PID namespace.
             0 => say(format_args!(
                 "receiving heartbeats from the daemon with TUN device {device}"
             )),

@@ -14,22 +14,22 @@ use super::announcer::{METRIC_FALLBACK, METRIC_LAST_RESORT};
 use crate::config::{AnycastConfig, Config};
 use crate::io::netlink::ROUTE_PROTOCOL;
 
-/// How often our AS is in the path of a last resort besides the once that every path has it.
+/// How many extra times the local AS is prepended to last-resort routes.
 const PREPENDED: usize = 3;
 
-/// Why there is nothing to print.
+/// The reason why no BIRD configuration can be generated.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BirdConfigError {
-    /// The node has an address of its own.
+    /// The node is not configured for anycast.
     #[error("the configuration has no [anycast] section")]
     NoAnycast,
-    /// Nobody to announce an address to.
+    /// No neighbour has the address family of an anycast address.
     #[error(
         "anycast.neighbours has no {family} router to announce {address} to; add the router's {family} \
          address, or remove {address}"
     )]
     NoNeighbour {
-        /// What cannot be announced.
+        /// The address that cannot be announced.
         address: IpAddr,
         /// "IPv4" or "IPv6".
         family: &'static str,
@@ -72,10 +72,10 @@ impl fmt::Display for Family {
     }
 }
 
-/// The complete configuration. `log`: where BIRD is to log, in its words.
+/// Generates the complete BIRD configuration. `log` is the log destination in BIRD's syntax.
 ///
 /// # Errors
-/// What is missing for one.
+/// The node's configuration lacks a required setting.
 pub fn configuration(config: &Config, log: &str) -> Result<String, BirdConfigError> {
     let anycast = config.anycast.as_ref().ok_or(BirdConfigError::NoAnycast)?;
     for address in &anycast.addresses {
@@ -97,13 +97,14 @@ pub fn configuration(config: &Config, log: &str) -> Result<String, BirdConfigErr
     Ok(text)
 }
 
-/// The addresses that LACs dial.
+/// Returns the anycast addresses that LACs connect to.
 pub fn addresses(config: &Config) -> Vec<IpNet> {
     let addresses = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
     addresses.map(|address| IpNet::from(*address)).collect()
 }
 
-/// What a ready node announces with no session: the addresses that LACs dial, then the whole pool.
+/// Returns the routes that a ready node announces even without sessions: the anycast addresses, pools and
+/// blocks.
 fn always(config: &Config) -> Vec<IpNet> {
     let mut always = addresses(config);
     always.extend(config.whole_networks());
@@ -145,7 +146,8 @@ fn write(
     write_routers(to, anycast, bfd)
 }
 
-/// From the kernel's table to BIRD's, and from there, with what the routers say, to the kernel's main one.
+/// Writes the protocols that import Holdfast's kernel table into BIRD, and that export BGP and blackhole
+/// routes to the kernel's main table.
 fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, family: Family) -> fmt::Result {
     let (channel, table) = (family.channel(), anycast.table);
     writeln!(

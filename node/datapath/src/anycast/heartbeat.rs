@@ -19,7 +19,7 @@ use crate::io::{Pulses, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
 
-/// The heart; dropped, it says farewell and stops.
+/// Handle of the heartbeat thread. Dropping it sends a shutdown message and stops the thread.
 #[derive(Debug)]
 pub struct Heartbeat {
     restored: Arc<AtomicU64>,
@@ -28,11 +28,11 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Begins to beat for the parent at the other end of `leash` and for whoever watches beside BIRD, as long as no thread of `pulses` is
-    /// late, and restores `link` when one of them has set it down.
+    /// Starts sending heartbeats to the parent process (over `leash`) and to the watch process, as long as no
+    /// thread in `pulses` is hung. Sets `link` up again after either process has set it down.
     ///
     /// # Errors
-    /// No thread, or no such interface.
+    /// The thread cannot be started, or the interface does not exist.
     pub fn start(leash: Leash, link: TunLink, pulses: Arc<Pulses>) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
         let restored = Arc::new(AtomicU64::new(0));
@@ -62,7 +62,7 @@ impl Heartbeat {
         })
     }
 
-    /// How often the link has been restored: its routes are to be made again then.
+    /// Returns a counter of how often the link was set up again. Its routes must be re-added each time.
     pub fn restored(&self) -> Arc<AtomicU64> {
         self.restored.clone()
     }
@@ -84,9 +84,9 @@ struct Beating {
     link: TunLink,
     pulses: Arc<Pulses>,
     restored: Arc<AtomicU64>,
-    /// Somebody has set the link down and we have not set it up again.
+    /// The parent or watch process has set the link down, and it has not been restored yet.
     down: bool,
-    /// Some thread was late the last time: said once.
+    /// A hung thread has already been logged.
     late: bool,
 }
 
@@ -112,7 +112,8 @@ impl Beating {
         self.leash.beat(beat);
         self.watch.beat(beat);
         self.pulses.set_watched(now, self.watch.is_connected());
-        // Their word counts, not our own lateness: they may have set the link down just before this beat.
+        // Rely on their notifications, not on our own timing: they may have set the link down just before
+        // this heartbeat.
         self.down |= self.leash.link_was_set_down();
         self.down |= self.watch.link_was_set_down();
         if !self.down {

@@ -18,10 +18,11 @@ use crate::io::local::{self, Search, is_ours, peer};
 
 const LOG_TARGET: &str = "holdfast::anycast::line";
 
-/// Heartbeats between two searches for a watch that could not take its plain name: one second.
+/// Number of heartbeats (one second) between searches for a watch process that could not bind its default
+/// socket name.
 const BEATS_PER_SEARCH: u32 = 10;
 
-/// The server's end.
+/// The daemon's connection to the watch process.
 #[derive(Debug)]
 pub struct ToWatch {
     name: String,
@@ -34,36 +35,36 @@ pub struct ToWatch {
     refused: bool,
 }
 
-/// The watch's end: where servers connect.
+/// The watch process's listening socket.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
 }
 
-/// A server that has connected.
+/// The watch process's end of a connection from a daemon.
 #[derive(Debug)]
 pub struct FromServer {
     socket: Socket,
-    /// Its process id; zero if that has no meaning here.
+    /// The daemon's process ID, or 0 if it is in another PID namespace.
     pub pid: i32,
 }
 
-/// What a server says.
+/// A message from the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
     /// A heartbeat.
     Beat(Beat),
-    /// It ends, or has ended.
+    /// The daemon is shutting down or has exited.
     Farewell,
 }
 
-/// The name of the line for this TUN device, without the octet that makes it abstract.
+/// Returns the abstract socket name for this TUN device, without the leading NUL byte.
 pub fn name(device: &str) -> String {
     format!("holdfast-watch-{device}")
 }
 
 impl ToWatch {
-    /// For the server with this TUN device. Connects when there is something to say.
+    /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
     pub fn new(device: &str) -> Self {
         Self {
             name: name(device),
@@ -81,7 +82,7 @@ impl ToWatch {
 
     /// Sends a heartbeat. Never blocks.
     pub fn beat(&mut self, beat: Beat) {
-        // Taken even while connected, so that a connection which is not needed is closed.
+        // Collect the search result even while connected, so that an unneeded connection is closed.
         let found = self.finish_search();
         if self.socket.is_none() {
             self.socket = found.or_else(|| self.connect());
@@ -89,23 +90,24 @@ impl ToWatch {
         self.say(beat);
     }
 
-    /// We end, and our device with us.
+    /// Notifies the watch process that the daemon and its TUN device are going away.
     pub fn farewell(&self) {
         self.say(Beat::FAREWELL);
     }
 
-    /// Whether the watch has set our link down since the last call.
+    /// Returns whether the watch process has set the link down since the last call.
     pub fn link_was_set_down(&mut self) -> bool {
         let mut said = false;
         let mut message = [0; 8];
         while let Some(mut socket) = self.socket.as_ref() {
             match socket.read(&mut message) {
-                // The watch has ended. What it had said before came first.
+                // The watch process has exited. All its messages have been read.
                 Ok(0) => self.socket = None,
                 Ok(_) => said = true,
                 Err(error) => match error.kind() {
                     io::ErrorKind::WouldBlock => break,
-                    // It ended with beats unread. That is told once, and before what it had said.
+                    // The watch process exited with unread heartbeats. The kernel reports that once, ahead of
+                    // any queued messages.
                     io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted => {}
                     _ => self.socket = None,
                 },
@@ -116,12 +118,14 @@ impl ToWatch {
 
     fn say(&self, beat: Beat) {
         if let Some(socket) = &self.socket {
-            // A line that is full has a watch that does not read; one that is closed is found out by reading.
+            // Ignore errors: a full socket means that the watch process is not reading, and a closed one is
+            // detected on the next read.
             let _ = socket.send(&beat.encode());
         }
     }
 
-    /// Tries the plain name, unless a search is running: a watch of an earlier release takes a second connection for a new server.
+    /// Connects to the default socket name, unless a search is running: a watch process of an earlier release
+    /// treats a second connection as a new daemon.
     fn connect(&mut self) -> Option<Socket> {
         if self.search.is_some() {
             return None;
@@ -158,15 +162,15 @@ impl ToWatch {
 }
 
 impl Listener {
-    /// Listens for the server with this TUN device.
+    /// Listens for the daemon with this TUN device.
     ///
     /// # Errors
-    /// `AddrInUse` when root or this user has such a watch already.
+    /// `AddrInUse` if root or this user already runs a watch process for the device.
     pub fn open(device: &str) -> io::Result<Self> {
         local::listen(&name(device)).map(|socket| Self { socket })
     }
 
-    /// The next server that has connected; `Err` has the user of a stranger, who is sent away.
+    /// Accepts the next connection. A connection from another user is closed, and `Err` holds that user's ID.
     pub fn accept(&self) -> Option<Result<FromServer, u32>> {
         let (socket, _) = self.socket.accept().ok()?;
         socket.set_nonblocking(true).ok()?;
@@ -180,7 +184,7 @@ impl Listener {
 }
 
 impl FromServer {
-    /// The next word that has arrived.
+    /// Returns the next received message, without blocking.
     pub fn hear(&self) -> Option<Word> {
         let mut message = [0; Beat::BYTES];
         match (&self.socket)
@@ -189,14 +193,14 @@ impl FromServer {
         {
             Ok(Some(beat)) if beat != Beat::FAREWELL => Some(Word::Beat(beat)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            // Closed, or no server of ours.
+            // The connection is closed, or the peer is not a Holdfast daemon.
             Ok(_) | Err(_) => Some(Word::Farewell),
         }
     }
 
-    /// "Your link is down."
+    /// Notifies the daemon that its link was set down.
     pub fn tell_link_is_down(&self) {
-        // A line that is full holds this very message already.
+        // If the socket is full, it already holds this message.
         let _ = self.socket.send(&LINK_IS_DOWN);
     }
 }
@@ -283,7 +287,7 @@ mod tests {
         for _ in 0..2 {
             let listener = Listener::open(&device).expect("the name is free again");
             let watch = connected(&mut server, &listener);
-            // Its last words are heard although it ends with a beat unread.
+            // The last notification arrives even though the watch process exits with an unread heartbeat.
             watch.tell_link_is_down();
             drop((watch, listener));
             assert!(server.link_was_set_down());

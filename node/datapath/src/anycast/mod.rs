@@ -1,7 +1,7 @@
 //! Anycast routing: the routes that this node announces, and their withdrawal when the node hangs.
 //!
 //! ```text
-//!   parent process, watch process <--heartbeats-- heartbeat <--pulses-- table, packet and control threads
+//!   parent process, watch process <--heartbeats-- heartbeat <--progress-- table, packet and control threads
 //!        | link down                               | link up again
 //!        v                                         v
 //!     TUN interface: anycast addresses, pool routes, and the kernel table that BIRD announces
@@ -10,10 +10,11 @@
 //!   announcer <--readiness, slices-- the session table's state          BIRD ----------> routers
 //! ```
 //!
-//! `slices`, `outside` and `watch` make the decisions, without I/O. `announcer`, `heartbeat`, `parent` and
-//! `beside_bird` carry them out, and `line` connects the watch process to the daemon. `bird` generates BIRD's
-//! configuration, and `speaker` queries BIRD for the state of the routers. [`Presence`] combines these parts for a
-//! running node. BIRD speaks BGP; this module never sees a BGP packet.
+//! [`slices`], [`outside`] and [`watch`] make the decisions, without I/O. [`announcer`], [`heartbeat`],
+//! [`parent`] and [`beside_bird`] carry them out, and [`line`](self::line) connects the watch process to the
+//! daemon. [`bird`] generates BIRD's configuration, and [`speaker`] queries BIRD for the state of the
+//! routers. [`Presence`] combines these parts for a running node. BIRD speaks BGP; this module never sees a
+//! BGP packet.
 
 pub mod announcer;
 pub mod beside_bird;

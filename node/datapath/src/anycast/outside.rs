@@ -19,19 +19,21 @@ use ipnet::IpNet;
 
 use crate::config::networks::NetIndex;
 
-/// Which session a network goes to, the lowest first: metric, when it opened, our ids. Every node finds the same.
+/// The preference among sessions with the same network; the lowest wins. It compares the metric, the opening
+/// time (newest first) and the local IDs, so every node picks the same session.
 pub type Rank = (u32, Reverse<u64>, SessionIds);
 
-/// See the module.
+/// The subscriber networks outside all pools and blocks, with the sessions that claim them.
 #[derive(Clone, Debug, Default)]
 pub struct Outside {
     pools: Vec<IpNet>,
     wholes: BTreeSet<IpNet>,
     /// The configured pools and blocks.
     covered: NetIndex<()>,
-    /// Prefixes that were taken from their pools, with how many networks in them are in use.
+    /// Prefixes that a reload removed from their pools, each with the number of its networks still in use.
     former: BTreeMap<IpNet, u64>,
-    /// The rank is always set. `None` is the lower bound in a search.
+    /// Each session's claim to a network. The rank is always set; `None` serves only as the lower bound of a
+    /// search.
     claims: BTreeSet<(IpNet, Option<Rank>)>,
     networks: usize,
     changed: Vec<IpNet>,
@@ -67,7 +69,8 @@ impl Outside {
         }
     }
 
-    /// A session gains or loses a network. Without a rank, the session only holds the network and needs no route for it.
+    /// Adds or removes a session's network. Without a rank, the session only holds the network and needs no
+    /// route for it.
     pub fn set(&mut self, net: IpNet, rank: Option<Rank>, is_gained: bool) {
         let net = net.trunc();
         if self.is_covered(net) {
@@ -95,12 +98,12 @@ impl Outside {
         self.networks
     }
 
-    /// The networks, whole or not, whose routes may have changed since the last call.
+    /// Returns the pools, blocks and individual networks whose routes may have changed since the last call.
     pub fn take_changed(&mut self) -> Vec<IpNet> {
         std::mem::take(&mut self.changed)
     }
 
-    /// What is routed and announced as a whole.
+    /// Returns the pools and blocks, which are routed and announced as aggregates.
     pub fn wholes(&self) -> &BTreeSet<IpNet> {
         &self.wholes
     }
@@ -169,7 +172,7 @@ mod tests {
         assert_eq!(set(rank(1, 10, 5), true), Some(1));
         assert_eq!(set(rank(2, 20, 9), true), Some(1));
         assert_eq!(set(rank(1, 10, 5), false), Some(2));
-        // Of equals the one that opened last: the other may be a line that nobody has noticed to be dead.
+        // With equal metrics the newest session wins, because the older one may be dead but not yet detected.
         assert_eq!(set(rank(3, 20, 10), true), Some(3));
     }
 

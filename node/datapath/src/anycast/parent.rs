@@ -34,52 +34,53 @@ use crate::io::helper::say;
 use crate::io::netlink::Netlink;
 use crate::io::{clock, helper};
 
-/// The option by which the child knows that it is one; its value is the parent's process id.
+/// The command-line option that marks the child process. Its value is the parent's process ID.
 pub const CHILD_OPTION: &str = "--child-of";
 
-/// What the parent, or the watch beside BIRD, says after it has set the link down.
+/// The message that the parent or watch process sends after setting the link down.
 pub(super) const LINK_IS_DOWN: [u8; 1] = [b'd'];
 
-/// Shells say 128 + N of a program that signal N ended.
+/// By shell convention, a process killed by signal N has the exit code 128 + N.
 const BY_SIGNAL: i32 = 128;
 
-/// Why the parent gave up before or without its child.
+/// An error in starting or supervising the daemon process.
 #[derive(Debug, thiserror::Error)]
 pub enum ParentError {
     /// The child could not be started.
     #[error("cannot start the daemon process: {0}")]
     Spawn(io::Error),
-    /// Anything else that a healthy host does not refuse.
+    /// A system call failed unexpectedly.
     #[error("the parent process (watchdog) failed: {step}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// What the kernel said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The parent had ended before its child could ask to end with it.
+    /// The parent exited before the child could set `PR_SET_PDEATHSIG`.
     #[error("the parent process exited while the daemon was starting")]
     Orphan,
 }
 
-/// The child's end of the line to its parent.
+/// The daemon's connection to its parent process.
 #[derive(Debug)]
 pub struct Leash {
     socket: UnixDatagram,
 }
 
 impl Leash {
-    /// Takes the line that the parent has put on standard input, and makes sure that we end when `parent` does.
+    /// Takes over the socket that the parent passed as standard input, and arranges for this process to be
+    /// killed when `parent` exits.
     ///
     /// # Errors
-    /// The parent has ended already; there is no line.
+    /// The parent has already exited, or the socket is unusable.
     pub fn take(parent: i32) -> Result<Self, ParentError> {
         prctl::set_pdeathsig(Signal::SIGKILL).map_err(failed("PR_SET_PDEATHSIG"))?;
-        // It may have ended before that call.
+        // The parent may have exited before that call.
         if getppid() != Pid::from_raw(parent) {
             return Err(ParentError::Orphan);
         }
-        // The parent reads these by a descriptor and so has blocked them, which we have inherited.
+        // The parent blocked these signals for its signalfd, and this process inherited the mask.
         of_interest()
             .thread_unblock()
             .map_err(failed("unblocking signals"))?;
@@ -91,7 +92,7 @@ impl Leash {
         Self::over(socket)
     }
 
-    /// Over a socket of one's own.
+    /// Wraps an existing socket.
     pub(super) fn over(socket: UnixDatagram) -> Result<Self, ParentError> {
         socket.set_nonblocking(true).map_err(|source| ParentError::Io {
             step: "heartbeat socket",
@@ -102,11 +103,11 @@ impl Leash {
 
     /// Sends a heartbeat.
     pub fn beat(&self, beat: Beat) {
-        // A line that is full has a parent that does not read: stopped, and when it resumes it finds enough of them.
+        // A full socket means that the parent is stopped. It finds enough queued heartbeats when it resumes.
         let _ = self.socket.send(&beat.encode());
     }
 
-    /// We end, and our device with us.
+    /// Notifies the parent that the daemon and its TUN device are going away.
     pub fn farewell(&self) {
         self.beat(Beat::FAREWELL);
     }
@@ -127,16 +128,17 @@ struct Parent {
     line: UnixDatagram,
     watch: Watch,
     netlink: Netlink,
-    /// Of the child's device, once it has told.
+    /// The index of the child's TUN device, from its heartbeats.
     interface: u32,
 }
 
-/// Runs this very program again with the same arguments as a child; its exit code.
+/// Runs this executable again as a supervised child with the same arguments, and returns the child's exit
+/// code.
 ///
-/// To be called before any thread is started.
+/// Must be called before any thread is started.
 ///
 /// # Errors
-/// What kept the child from being started or watched; it does not run then.
+/// The child could not be started or monitored. It is not left running.
 pub fn run() -> Result<ExitCode, ParentError> {
     let signals = helper::signals(&of_interest()).map_err(failed("signalfd"))?;
     let io = |step| move |source| ParentError::Io { step, source };
@@ -147,7 +149,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
         .args(std::env::args_os().skip(1))
         .arg(CHILD_OPTION)
         .arg(std::process::id().to_string())
-        // The service manager's watchdog looks after the one that serves: sd_watchdog_enabled(3).
+        // The service manager's watchdog must apply to the child; see sd_watchdog_enabled(3).
         .env_remove("WATCHDOG_PID")
         .stdin(Stdio::from(OwnedFd::from(childs)))
         .spawn()
@@ -160,13 +162,13 @@ pub fn run() -> Result<ExitCode, ParentError> {
         interface: 0,
     };
     let status = parent.serve(&signals).inspect_err(|_| {
-        // A server that nobody watches is what this process exists to prevent.
+        // Never leave the daemon running unsupervised.
         let _ = parent.child.kill();
     })?;
     Ok(exit_code(status))
 }
 
-/// What the parent passes on, and the end of its child.
+/// Returns the signals that the parent forwards to the child, plus SIGCHLD.
 fn of_interest() -> SigSet {
     [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD]
         .into_iter()
@@ -174,11 +176,11 @@ fn of_interest() -> SigSet {
 }
 
 impl Parent {
-    /// Until the child has ended.
+    /// Runs the main loop until the child has exited.
     fn serve(&mut self, signals: &SignalFd) -> Result<ExitStatus, ParentError> {
         loop {
             self.sleep(signals)?;
-            // What has arrived comes before the time that has passed.
+            // Process received heartbeats before checking the timeout.
             while let Some(beat) = self.next_beat() {
                 if beat == Beat::FAREWELL {
                     self.watch.handle_farewell();
@@ -201,7 +203,7 @@ impl Parent {
                 Some(Action::LinkDown) => self.set_link_down(),
                 Some(Action::Kill) => {
                     say("the server has been silent for a minute (no heartbeat): killing the daemon");
-                    // It is ours and not yet waited for, so the number is still its own.
+                    // The child has not been reaped, so its PID cannot have been reused.
                     let _ = self.child.kill();
                 }
                 None => {}
@@ -209,7 +211,7 @@ impl Parent {
         }
     }
 
-    /// Until there is something to read or the watch wants to look.
+    /// Blocks until a descriptor is readable or the next timeout is due.
     fn sleep(&self, signals: &SignalFd) -> Result<(), ParentError> {
         let mut fds = [
             PollFd::new(self.line.as_fd(), PollFlags::POLLIN),
@@ -232,7 +234,7 @@ impl Parent {
             Ok(Signal::SIGCHLD) | Err(_) => {}
             Ok(signal) => {
                 let child = Pid::from_raw(self.child.id() as i32);
-                // It may have ended just now, but is not waited for.
+                // The child may have just exited, but it has not been reaped, so the PID is still valid.
                 let _ = kill(child, signal);
             }
         }
@@ -250,15 +252,15 @@ impl Parent {
                  link could not be set down: {error}"
             )),
         }
-        // One that is full holds this very message already.
+        // If the socket is full, it already holds this message.
         let _ = self.line.send(&LINK_IS_DOWN);
     }
 }
 
-/// How long poll(2) may sleep when the next look is due then.
+/// Converts a deadline into a timeout for poll(2).
 pub(super) fn until(due: Option<Duration>) -> PollTimeout {
     due.map_or(PollTimeout::NONE, |due| {
-        // Rounded up, so that the time has come when the sleep is over.
+        // Round up, so that the deadline has passed when poll returns.
         let left = due.saturating_sub(clock::since_boot()) + Duration::from_millis(1);
         PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
     })
@@ -303,7 +305,7 @@ mod tests {
         parent.send(&LINK_IS_DOWN).expect("sent");
         assert!(leash.link_was_set_down());
         assert!(!leash.link_was_set_down());
-        // A parent that does not read stops nobody.
+        // A parent that does not read must not block the daemon.
         for _ in 0..10_000 {
             leash.beat(Beat::of(7));
         }

@@ -19,12 +19,12 @@ use crate::io::{Pulses, TunLink, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::presence";
 
-/// What failed is tried again, and a restored link noticed, after this long.
+/// Interval for retrying failed route updates and checking for a restored link.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long [`Presence::withdraw`] waits for the kernel.
 const WITHDRAW_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Beats and announces. Dropped, it withdraws and stops.
+/// Owns the heartbeat and announcer threads. Dropping it withdraws all routes and stops them.
 #[derive(Debug)]
 pub struct Presence {
     heart: Option<Heartbeat>,
@@ -32,14 +32,14 @@ pub struct Presence {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Where the announcer's thread finds what it is to say.
+/// Passes the desired announcements to the announcer thread.
 #[derive(Debug, Default)]
 struct WishBox {
     wish: Mutex<Wish>,
     changed: Condvar,
 }
 
-/// What there is to announce besides the addresses that LACs dial; see [`Announcement`].
+/// The networks to announce in addition to the anycast addresses; see [`Announcement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Networks {
     /// See [`Announcement::wholes`].
@@ -48,7 +48,7 @@ pub struct Networks {
     pub slices: BTreeSet<IpNet>,
     /// See [`Announcement::owned`].
     pub owned: BTreeSet<Group>,
-    /// What has changed outside the pools and blocks.
+    /// Changes to the networks outside the pools and blocks.
     pub outside: OutsideChanges,
 }
 
@@ -58,11 +58,11 @@ struct Wish {
     outside: OutsideChanges,
     /// Nothing is announced before the first [`Presence::set_networks`], because the kernel lacks the subscribers' routes.
     awaits_networks: bool,
-    /// When the standing was last confirmed, since boot.
+    /// When the announcement level was last confirmed, as time since boot.
     confirmed: Duration,
     /// See [`Presence::hold_withdrawn`].
     is_held: bool,
-    /// Counts the changes of the announcement, and of which the kernel knows.
+    /// Incremented on every change. `done` is the last revision applied to the kernel.
     revision: u64,
     done: u64,
     over: bool,
@@ -75,11 +75,11 @@ impl WishBox {
 }
 
 impl Presence {
-    /// Begins, with nothing announced. Beats for the parent at the other end of `leash`, if there is one, as long as the threads of `pulses`
-    /// get on.
+    /// Starts the threads, with nothing announced. If `leash` is set, heartbeats are sent to the parent
+    /// process while the threads in `pulses` make progress.
     ///
     /// # Errors
-    /// No thread, or no netlink socket.
+    /// A thread or the netlink socket cannot be created.
     pub fn start(
         config: &Config,
         link: &TunLink,
@@ -94,7 +94,7 @@ impl Presence {
             .transpose()?;
         let restored = heart.as_ref().map_or_else(Default::default, Heartbeat::restored);
         let mut addresses = bird::addresses(config);
-        // Only one node announces these, among its slices.
+        // IPsec addresses are announced by only one node, together with its slices.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTable::open(link.clone(), anycast.table, addresses, restored.clone())?;
         let wishes = Arc::new(WishBox::default());
@@ -110,8 +110,8 @@ impl Presence {
         }))
     }
 
-    /// How the node stands, as far as its caller knows *now*. To be confirmed every 100 ms or so: after the parent has
-    /// set the link down, what was said before does not count any more.
+    /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
+    /// set before the link was restored is ignored.
     pub fn set_standing(&self, standing: Standing) {
         let mut wish = self.wishes.wish();
         wish.confirmed = clock::since_boot();
@@ -128,7 +128,7 @@ impl Presence {
         }
     }
 
-    /// While `is_held`, nothing is announced, whatever [`Self::set_standing`] says.
+    /// Withdraws all routes while `is_held` is set, regardless of [`Self::set_standing`].
     pub fn hold_withdrawn(&self, is_held: bool) {
         let mut wish = self.wishes.wish();
         wish.is_held = is_held;
@@ -136,7 +136,7 @@ impl Presence {
         self.wishes.changed.notify_all();
     }
 
-    /// What the table says of the networks: see `holdfast_runtime::table::reach`.
+    /// Sets the networks that `holdfast_runtime::table::reach` derives from the session table.
     pub fn set_networks(&self, networks: Networks) {
         let mut wish = self.wishes.wish();
         let announcement = Announcement {
@@ -155,20 +155,21 @@ impl Presence {
         self.wishes.changed.notify_all();
     }
 
-    /// Counts up whenever the link was set up again, which takes its routes away.
+    /// Returns a counter of how often the link was set up again. The link has lost its routes each time.
     pub fn restored(&self) -> Arc<AtomicU64> {
         self.heart
             .as_ref()
             .map_or_else(Default::default, Heartbeat::restored)
     }
 
-    /// What is announced now stays so for as long as the device is there, also when this is dropped.
+    /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
+    /// after `self` is dropped.
     pub fn leave_standing(&self) {
         self.wishes.wish().over = true;
         self.wishes.changed.notify_all();
     }
 
-    /// Withdraws everything and waits until the kernel has it so; the node serves on. Blocks.
+    /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
         self.set_standing(Standing::Withdrawn);
         let wish = self.wishes.wish();
@@ -199,7 +200,7 @@ impl Drop for Presence {
     }
 }
 
-/// The announcer's thread.
+/// The main loop of the announcer thread.
 fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) {
     let mut seen = restored.load(Ordering::Acquire);
     let mut restored_at = Duration::ZERO;
@@ -225,7 +226,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
                 wish.done = revision;
                 wishes.changed.notify_all();
             }
-            // While the link is down this is so ten times a second.
+            // Log only the first failure: while the link is down, this fails ten times per second.
             Err(error) if !failing => tracing::warn!(target: LOG_TARGET, "{error}; retrying"),
             Err(_) => {}
         }
@@ -245,7 +246,7 @@ mod tests {
     use super::super::announcer::AnnounceError;
     use super::*;
 
-    /// Notes what it was asked for last, and fails as often as it is told to.
+    /// A mock that records the last announcement, after failing a configurable number of times.
     #[derive(Clone, Default)]
     struct Notes {
         last: Arc<Mutex<Option<Announcement>>>,

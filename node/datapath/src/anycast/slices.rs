@@ -23,15 +23,16 @@ use crate::aaa::pool_slices::{slice, slice_of_units};
 #[derive(Clone, Debug, Default)]
 pub struct Slices {
     pools: Vec<IpNet>,
-    /// Prefixes that prefixes for subscribers are taken from, and the length of those.
+    /// The IPv6 prefix pools, each with the length of the prefixes that it assigns.
     prefix_pools: Vec<(Ipv6Net, u8)>,
-    /// Per slice with addresses in use: how many of each group.
+    /// For each slice in use, the number of addresses per group.
     users: BTreeMap<IpNet, BTreeMap<Group, u32>>,
     groups: BTreeMap<IpNet, Group>,
 }
 
 impl Slices {
-    /// For the pools of IPv4 addresses, and those of IPv6 prefixes with the length of these prefixes.
+    /// Creates the index for these IPv4 pools and IPv6 prefix pools. Each prefix pool comes with the length
+    /// of the prefixes that it assigns.
     pub fn new(pools: Vec<IpNet>, prefix_pools: Vec<(Ipv6Net, u8)>) -> Self {
         Self {
             pools,
@@ -40,7 +41,8 @@ impl Slices {
         }
     }
 
-    /// A session of `group` gains or loses an address or a prefix. Returns whether that changes the group of a slice.
+    /// Adds or removes an address or prefix of a session in `group`. Returns whether that changes the group
+    /// of a slice.
     pub fn set(&mut self, net: IpNet, group: Group, is_gained: bool) -> bool {
         let Some(slice) = self.slice_of(net) else {
             return false;
@@ -60,13 +62,13 @@ impl Slices {
         }
     }
 
-    /// What the owner of these groups is to announce.
+    /// Returns the slices that the owner of these groups must announce.
     pub fn announced(&self, owned: &BTreeSet<Group>) -> BTreeSet<IpNet> {
         let slices = self.groups.iter().filter(|(_, group)| owned.contains(group));
         slices.map(|(slice, _)| *slice).collect()
     }
 
-    /// `None` outside all pools.
+    /// Returns the slice that contains `net`, or `None` if it is outside all pools.
     fn slice_of(&self, net: IpNet) -> Option<IpNet> {
         let IpNet::V6(prefix) = net else {
             return Some(slice(
@@ -88,9 +90,9 @@ impl Slices {
     }
 }
 
-/// The group with the most addresses, the lowest of equals.
+/// Returns the group with the most addresses. The lowest group wins a tie.
 fn belongs_to(groups: &BTreeMap<Group, u32>) -> Option<Group> {
-    // `max_by_key` takes the last of equals.
+    // `max_by_key` returns the last of equal elements.
     groups
         .iter()
         .rev()
@@ -137,7 +139,7 @@ mod tests {
         for (address, group) in [("100.64.1.1/32", 7), ("100.64.1.2/32", 3), ("100.64.2.1/32", 7)] {
             assert!(slices.set(net(address), Group::new(group), true));
         }
-        // Equals: the lowest group has it.
+        // The lowest group wins a tie.
         assert_eq!(announced(&slices, 3), ["100.64.1.0/24"]);
         assert_eq!(announced(&slices, 7), ["100.64.2.0/24"]);
         assert!(slices.set(net("100.64.1.3/32"), Group::new(7), true));

@@ -10,44 +10,44 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// BIRD answers at once, unless it is busy with a full table.
+/// Socket timeout. BIRD replies immediately unless it is busy with a full routing table.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Octets of the longest answer: some thousand protocols.
+/// Maximum reply size in bytes, enough for several thousand protocols.
 const ANSWER_MAX: usize = 4 << 20;
-/// From now on this connection can change nothing.
+/// The command that makes the connection read-only.
 const RESTRICT: &[u8] = b"restrict\n";
 const ASK: &[u8] = b"show protocols all\n";
 
-/// A BGP neighbour of BIRD's.
+/// The state of one of BIRD's BGP neighbours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Router {
-    /// Its BGP session is established; BIRD ends it when BFD finds the router dead.
+    /// Whether the BGP session is established. BIRD closes it when BFD detects a failure.
     pub is_up: bool,
-    /// Routes that are announced to it.
+    /// The number of routes exported to this neighbour.
     pub announced: u64,
 }
 
-/// All of them, by their addresses.
+/// All BGP neighbours, by address.
 pub type Routers = BTreeMap<IpAddr, Router>;
 
-/// A conversation with BIRD.
+/// A client for BIRD's control socket.
 #[derive(Debug)]
 pub struct Speaker {
     socket: PathBuf,
-    /// Opened anew after an error.
+    /// The connection, which is reopened after an error.
     stream: Option<UnixStream>,
 }
 
 impl Speaker {
-    /// At its control socket.
+    /// Creates a client for the control socket at this path.
     pub fn new(socket: PathBuf) -> Self {
         Self { socket, stream: None }
     }
 
-    /// Its neighbours. Blocks for a second at most.
+    /// Queries the BGP neighbours. Blocks, with a timeout of one second.
     ///
     /// # Errors
-    /// It does not run, does not answer, or may not be spoken to.
+    /// BIRD is not running, does not reply, or denies access.
     pub fn ask(&mut self) -> io::Result<Routers> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
@@ -91,7 +91,8 @@ fn read_answer(stream: &mut UnixStream) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// The last line of an answer alone has a code of four digits and a space: "0000 ".
+/// Returns whether a reply is complete. Only its last line starts with a four-digit code and a space, such as
+/// "0000 ".
 fn is_whole(answer: &[u8]) -> bool {
     let Some(lines) = answer.strip_suffix(b"\n") else {
         return false;
@@ -100,7 +101,7 @@ fn is_whole(answer: &[u8]) -> bool {
     last.len() > 4 && last[..4].iter().all(u8::is_ascii_digit) && last[4] == b' '
 }
 
-/// Reads `show protocols all`.
+/// Parses the output of `show protocols all`.
 fn routers(answer: &str) -> Routers {
     let (mut routers, mut state, mut current) = (Routers::new(), None, None);
     for line in answer.lines() {
@@ -114,7 +115,7 @@ fn routers(answer: &str) -> Routers {
         match (key.trim(), value.trim()) {
             ("BGP state", value) => state = Some(value == "Established"),
             ("Neighbor address", value) => {
-                // An address of one link has its interface behind it.
+                // A link-local address is followed by "%" and its interface.
                 let address = value
                     .split('%')
                     .next()
@@ -136,7 +137,7 @@ fn routers(answer: &str) -> Routers {
     routers
 }
 
-/// Of "1 imported, 2 exported, 1 preferred".
+/// Extracts the exported count from text such as "1 imported, 2 exported, 1 preferred".
 fn exported(text: &str) -> u64 {
     let counts = text.split(',').filter_map(|part| part.trim().split_once(' '));
     let exported = counts.filter(|(_, what)| *what == "exported");

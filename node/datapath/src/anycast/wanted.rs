@@ -12,17 +12,18 @@ use super::announcer::{
     Announcement, METRIC_FALLBACK, METRIC_LAST_RESORT, METRIC_READY, OutsideChanges, Standing,
 };
 
-/// Networks in one batch, which takes some milliseconds.
+/// Number of networks per batch. A batch takes a few milliseconds.
 const BATCH: usize = 1_024;
 
-/// See the module.
+/// The desired routes, and the queue of networks whose kernel routes need updating.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     /// The anycast addresses.
     always: Vec<IpNet>,
     announcement: Announcement,
     outside: BTreeMap<IpNet, Group>,
-    /// The networks whose routes may be wrong: addresses, pools and slices, and all others.
+    /// Anycast addresses, pools and slices whose kernel routes may be out of date. `others` holds all other
+    /// such networks.
     urgent: BTreeSet<IpNet>,
     others: BTreeSet<IpNet>,
     /// Where the next batch begins, so that routes that keep failing hold up no others.
@@ -71,7 +72,7 @@ impl Wanted {
         }
     }
 
-    /// The routes of these networks may be wrong.
+    /// Queues networks whose kernel routes may be out of date.
     pub(super) fn check_again(&mut self, nets: impl Iterator<Item = IpNet>) {
         for net in nets {
             match self.is_whole(net) || self.announcement.slices.contains(&net) {
@@ -81,7 +82,7 @@ impl Wanted {
         }
     }
 
-    /// The networks to update now.
+    /// Takes the next batch of networks to update.
     pub(super) fn take_due(&mut self) -> Vec<IpNet> {
         let batch: Vec<_> = self
             .others

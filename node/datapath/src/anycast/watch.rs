@@ -14,15 +14,16 @@
 
 use std::time::Duration;
 
-/// Between two beats of a child that is well.
+/// The interval between the heartbeats of a healthy daemon.
 pub const BEAT: Duration = Duration::from_millis(100);
-/// A look that comes this much after its time counts as late.
+/// If a timeout is handled more than this late, the monitoring process was itself delayed.
 const LATE: Duration = Duration::from_millis(50);
 
-/// The silence after which the link of an indispensable node is set down. If all members stall, withdrawing each in turn only adds outages.
+/// The heartbeat timeout of a node that no other can replace. If all members stall, withdrawing each in turn
+/// only adds outages.
 const INDISPENSABLE_SILENCE: Duration = Duration::from_secs(3);
 
-/// A heartbeat.
+/// The contents of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
     /// The index of the daemon's TUN device.
@@ -32,9 +33,9 @@ pub struct Beat {
 }
 
 impl Beat {
-    /// Bytes of the longest message.
+    /// Maximum length of an encoded message.
     pub(super) const BYTES: usize = 5;
-    /// The last message of a daemon; no interface has its index.
+    /// The message that a daemon sends when it shuts down. No interface has index 0.
     pub(super) const FAREWELL: Self = Self::of(0);
 
     /// The heartbeat of a node that other nodes can replace.
@@ -45,7 +46,7 @@ impl Beat {
         }
     }
 
-    /// A watch process of an earlier release reads only the first four bytes of the message.
+    /// Encodes the message. A watch process of an earlier release reads only the first four bytes.
     pub(super) fn encode(self) -> [u8; Self::BYTES] {
         let [a, b, c, d] = self.interface.to_ne_bytes();
         [a, b, c, d, self.is_indispensable.into()]
@@ -60,34 +61,35 @@ impl Beat {
     }
 }
 
-/// How long silence is borne.
+/// The heartbeat timeouts of a monitoring process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// After this long the link is set down.
+    /// The time without heartbeats after which the link is set down.
     pub silence: Duration,
-    /// After this long the server is killed; never, if `None`.
+    /// The time without heartbeats after which the daemon is killed. `None` means never.
     pub dead: Option<Duration>,
 }
 
 impl Patience {
-    /// Of the parent process: three beats.
+    /// The timeouts of the parent process, which sets the link down after three missed heartbeats.
     pub const PARENT: Self = Self {
         silence: Duration::from_millis(300),
         dead: Some(Duration::from_secs(60)),
     };
-    /// Of the watch beside BIRD: five beats, so that the parent is first wherever it can act.
+    /// The timeouts of the watch process. It waits for five missed heartbeats, so that the parent process
+    /// acts first if it can.
     pub const BESIDE_BIRD: Self = Self {
         silence: Duration::from_millis(500),
         dead: None,
     };
 }
 
-/// What is to be done.
+/// The action to take after a timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Set the link down, and tell the server that it is.
+    /// Set the link down and notify the daemon.
     LinkDown,
-    /// Kill the server.
+    /// Kill the daemon.
     Kill,
 }
 
@@ -99,22 +101,23 @@ enum State {
     Killed,
 }
 
-/// What is known of the server.
+/// Tracks a daemon's heartbeats and detects timeouts.
 #[derive(Debug)]
 pub struct Watch {
     patience: Patience,
     state: State,
-    /// From when on the server is silent: the last beat, or our own late look.
+    /// The start of the current timeout: the last heartbeat, or this process's own late wake-up.
     heard: Duration,
-    /// Whether this silence has been extended already; on an overloaded machine we must act in the end.
+    /// Whether the current timeout has been restarted. That happens only once, so that it still fires on an
+    /// overloaded machine.
     extended: bool,
-    /// According to the last heartbeat.
+    /// The flag from the last heartbeat.
     is_indispensable: bool,
     order: Option<Action>,
 }
 
 impl Watch {
-    /// Of a server that is being started, or will be.
+    /// Creates the state for a daemon that has not sent a heartbeat yet.
     pub fn new(patience: Patience, now: Duration) -> Self {
         Self {
             patience,
@@ -126,7 +129,7 @@ impl Watch {
         }
     }
 
-    /// The server has beaten.
+    /// Records a heartbeat.
     pub fn handle_beat(&mut self, now: Duration, beat: Beat) {
         self.is_indispensable = beat.is_indispensable;
         self.heard = now;
@@ -137,7 +140,8 @@ impl Watch {
         };
     }
 
-    /// The server ends or has ended: it has no device any more, and its next start may take any time.
+    /// Stops the timeouts because the daemon is exiting. Its TUN device is gone, and its next start can take
+    /// any time.
     pub fn handle_farewell(&mut self) {
         self.state = match self.state {
             State::Unheard | State::Alive | State::Silent => State::Unheard,
@@ -145,7 +149,7 @@ impl Watch {
         };
     }
 
-    /// The time of [`Watch::poll_timeout`] has come. Beats that have arrived must be handled before.
+    /// Handles the deadline from [`Watch::poll_timeout`]. Received heartbeats must be handled first.
     pub fn handle_timeout(&mut self, now: Duration) {
         let Some(due) = self.poll_timeout() else {
             return;
@@ -154,7 +158,7 @@ impl Watch {
             return;
         }
         if now - due > LATE && !self.extended {
-            // We were stopped, or the machine was: so may the server have been.
+            // This process or the whole machine was paused, so the daemon may have been paused too.
             self.heard = now;
             self.extended = true;
             return;
@@ -166,7 +170,7 @@ impl Watch {
         };
     }
 
-    /// The silence after which the link is set down.
+    /// Returns the time without heartbeats after which the link is set down.
     pub fn silence(&self) -> Duration {
         match self.is_indispensable {
             true => INDISPENSABLE_SILENCE,
@@ -174,7 +178,7 @@ impl Watch {
         }
     }
 
-    /// When the next look is due.
+    /// Returns the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
         match self.state {
             State::Alive => Some(self.heard + self.silence()),
@@ -183,7 +187,7 @@ impl Watch {
         }
     }
 
-    /// What is to be done.
+    /// Takes the pending action, if any.
     pub fn poll_output(&mut self) -> Option<Action> {
         self.order.take()
     }
@@ -197,7 +201,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// Looks whenever a look is due, until `end`; the orders with their times.
+    /// Handles every timeout up to `end`, and returns the actions with their times.
     fn run(watch: &mut Watch, end: Duration) -> Vec<(Duration, Action)> {
         let mut orders = Vec::new();
         while let Some(due) = watch.poll_timeout().filter(|due| *due <= end) {
@@ -252,11 +256,11 @@ mod tests {
     fn a_parent_that_was_held_up_gives_the_time_again() {
         let mut watch = Watch::new(Patience::PARENT, ms(0));
         watch.handle_beat(ms(100), Beat::of(7));
-        // Due at 400, looks at 5,000.
+        // The timeout is due at 400 ms but handled at 5,000 ms.
         watch.handle_timeout(ms(5_000));
         assert_eq!(watch.poll_output(), None);
         assert_eq!(watch.poll_timeout(), Some(ms(5_300)));
-        // Late again, but once is enough.
+        // Late again, but the timeout is restarted only once.
         watch.handle_timeout(ms(6_000));
         assert_eq!(watch.poll_output(), Some(Action::LinkDown));
     }

@@ -17,7 +17,8 @@ pub struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller vouches for the layout, and a block that is freed here has not been handed out.
+        // SAFETY: the caller guarantees a valid layout, and a block that is freed here has not been handed
+        // out.
         unsafe {
             let block = mi_malloc(layout.size()).cast::<u8>();
             if block.addr() & (layout.align() - 1) == 0 {
@@ -30,19 +31,19 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's obligations are the same.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc_zeroed`.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the same.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { MiMalloc.dealloc(block, layout) }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the same.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::realloc`.
         unsafe { MiMalloc.realloc(block, layout, size) }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What is left of the second that runs.
+/// Counts the events in the current second.
 #[derive(Debug, Default)]
 pub(crate) struct Allowance {
     second: u64,
@@ -10,7 +10,7 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// Whether one more is allowed at `now`; then it is used.
+    /// Returns whether one more event is allowed at `now`, and counts it if so.
     pub(crate) fn take(&mut self, now: Duration, per_second: u32) -> bool {
         if self.second != now.as_secs() {
             *self = Self {

@@ -13,18 +13,19 @@ pub(crate) use receive::ReceiveBatch;
 pub(crate) use segments::Segments;
 pub(crate) use send::{Destination, SendBatch};
 
-/// Datagrams in one system call.
+/// Maximum number of datagrams per system call.
 pub(crate) const BATCH: usize = 64;
 
-/// Room for the control messages of one datagram with their headers: IPv6 PKTINFO and four more of four octets.
+/// Buffer size for the ancillary data of one datagram, including headers: IPv6 PKTINFO and four more 4-byte
+/// values.
 const CONTROL: usize = 136;
 
-/// Aligned as `cmsghdr` must be.
+/// A buffer for ancillary data, with the alignment of `cmsghdr`.
 #[derive(Clone, Copy)]
 #[repr(C, align(8))]
 struct ControlBuffer([u8; CONTROL]);
 
-/// What one call needs besides the data.
+/// The address, ancillary data, iovec and header arrays for one recvmmsg(2) call.
 struct Vectors {
     names: Vec<sockaddr_storage>,
     controls: Vec<ControlBuffer>,
@@ -34,7 +35,7 @@ struct Vectors {
 
 impl Vectors {
     fn new() -> Self {
-        // SAFETY: these are plain data for which zero is a value.
+        // SAFETY: these are plain C structs, for which all-zero bytes are valid.
         let (name, iov, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed(), std::mem::zeroed()) };
         Self {
             names: vec![name; BATCH],
@@ -50,7 +51,8 @@ impl Vectors {
             iov_base: data.as_mut_ptr().cast(),
             iov_len: data.len(),
         };
-        // SAFETY: msghdr is plain data for which zero is a value (musl has private padding in it).
+        // SAFETY: all-zero bytes are a valid msghdr. (A struct literal is not possible: musl has private
+        // padding fields.)
         let mut header: msghdr = unsafe { std::mem::zeroed() };
         header.msg_name = (&raw mut self.names[at]).cast();
         header.msg_namelen = size_of::<sockaddr_storage>() as socklen_t;
@@ -65,7 +67,7 @@ impl Vectors {
     }
 }
 
-/// Appends one control message at `used` and returns where the next one goes.
+/// Appends one ancillary message (cmsg) at offset `used`, and returns the offset for the next one.
 fn put_control<T: Copy>(
     control: &mut [u8; CONTROL],
     used: usize,
@@ -73,7 +75,7 @@ fn put_control<T: Copy>(
     kind: c_int,
     value: &T,
 ) -> usize {
-    // SAFETY: CMSG_SPACE and CMSG_LEN only compute.
+    // SAFETY: CMSG_SPACE and CMSG_LEN only do arithmetic.
     let (space, length) = unsafe {
         (
             libc::CMSG_SPACE(size_of::<T>() as u32) as usize,

@@ -11,7 +11,7 @@ pub fn since_boot() -> Duration {
     Duration::from(now)
 }
 
-/// Wall clock since 1970, for the dates of events; it may jump.
+/// Returns the wall-clock time since 1970, for event timestamps. It can jump.
 pub fn unix() -> Duration {
     let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every Linux has CLOCK_REALTIME");
     Duration::from(now)

@@ -11,21 +11,21 @@ use tokio::io::unix::AsyncFd;
 use super::batch::{Destination, ReceiveBatch, SendBatch};
 use super::socket::{ShardSocket, SocketError, SocketGroup};
 
-/// Where an answer is written in its slot.
+/// Offset of a reply in its send slot.
 const AT: usize = 4;
 
-/// A datagram.
+/// A received datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// Who sent it.
+    /// The sender's address.
     pub from: SocketAddr,
-    /// To which of our addresses.
+    /// The local address that received the datagram.
     pub to: IpAddr,
-    /// What.
+    /// The UDP payload.
     pub octets: Vec<u8>,
 }
 
-/// See the module.
+/// An asynchronous socket that receives CoA and Disconnect requests and sends the replies.
 pub struct CoaSocket {
     /// A second descriptor of the socket, for tokio to watch.
     readable: AsyncFd<OwnedFd>,
@@ -41,10 +41,10 @@ impl std::fmt::Debug for CoaSocket {
 }
 
 impl CoaSocket {
-    /// Opens one socket for each address. Must be called where tokio runs.
+    /// Opens one socket for each address. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// The first that went wrong; nothing stays open.
+    /// The first failure. No socket stays open.
     pub fn open(listen: &[SocketAddr]) -> Result<Vec<Self>, SocketError> {
         let sockets = SocketGroup::open(listen, 1)?.into_shards().into_iter().flatten();
         sockets.map(Self::new).collect()
@@ -58,7 +58,8 @@ impl CoaSocket {
             source,
         };
         let descriptor = socket.as_fd().try_clone_to_owned().map_err(fail)?;
-        // SAFETY: the descriptor is owned by what is made here, which neither replaces nor closes it before its own end.
+        // SAFETY: the new `AsyncFd` owns the descriptor, which is neither replaced nor closed until it is
+        // dropped.
         let readable = unsafe { AsyncFd::register_with_interest(descriptor, Interest::READABLE) };
         let sockets = vec![socket];
         Ok(Self {
@@ -69,15 +70,15 @@ impl CoaSocket {
         })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.sockets[0].address
     }
 
-    /// Waits for datagrams; whoever drops the wait loses none.
+    /// Waits for datagrams. This is cancel safe: dropping the future loses none.
     ///
     /// # Errors
-    /// What the kernel said.
+    /// A socket error.
     pub async fn receive(&mut self) -> io::Result<Vec<Datagram>> {
         let own = self.address().ip();
         loop {
@@ -105,7 +106,7 @@ impl CoaSocket {
         }
     }
 
-    /// Answers a datagram. What the kernel does not take is lost; whoever asked asks again.
+    /// Sends a reply. Send errors are ignored, because the client retransmits its request.
     pub fn answer(&mut self, to: SocketAddr, from: IpAddr, octets: &[u8]) {
         let place = AT..AT + octets.len();
         self.send.slot()[place.clone()].copy_from_slice(octets);
@@ -128,13 +129,14 @@ mod tests {
 
     use super::*;
 
-    /// The socket listens everywhere and is asked at one of the host's many loopback addresses.
+    /// The socket listens on the wildcard address, and the request goes to one of the many loopback
+    /// addresses.
     #[tokio::test]
     async fn an_answer_leaves_from_the_address_that_was_asked() {
         let mut sockets = CoaSocket::open(&["0.0.0.0:0".parse().expect("an address")]).expect("opened");
         let port = sockets[0].address().port();
         let client = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-        // A connected socket hears no other address.
+        // A connected socket receives only from this address.
         client.connect(("127.7.7.7", port)).expect("connected");
         for question in [&b"one"[..], b"two"] {
             client.send(question).expect("sent");

@@ -27,35 +27,35 @@ use crate::dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
 
 const LOG_TARGET: &str = "holdfast::io::handle";
 
-/// Where the PPP frames of one session go. It does not depend on the forwarding table, so that the last frame of a
-/// session that was just removed still leaves.
+/// The addressing for the outgoing PPP frames of one session. It is independent of the forwarding table, so
+/// that the last frame of a removed session can still be sent.
 #[derive(Clone, Debug)]
 pub struct PppRoute {
-    /// Our id of the tunnel; its shard sends.
+    /// The local tunnel ID, which determines the sending shard.
     pub tunnel: TunnelId,
-    /// Our id of the session.
+    /// The local session ID.
     pub session: SessionId,
     /// The address and port we send from, as in [`crate::dataplane::TunnelEntry::local`].
     pub local: Option<SocketAddr>,
     /// The LAC's address and port.
     pub peer: SocketAddr,
-    /// How the LAC knows the session.
+    /// The L2TP version and the LAC's IDs for the session.
     pub encapsulation: crate::dataplane::Encapsulation,
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
-    /// The same as in the session's forwarding entry.
+    /// The shared state from the session's forwarding entry.
     pub shared: Arc<SessionShared>,
 }
 
-/// A packet thread that comes round no more for this long hangs: the routers must look elsewhere. An idle one comes round every
-/// 50 ms; ten of these, for a host that is short of CPU.
+/// A packet thread that makes no progress for this long is considered hung, and the node's routes are
+/// withdrawn. An idle thread loops every 50 ms; the factor of ten allows for a host that is short of CPU.
 const PULSE_LIMIT: Duration = Duration::from_millis(500);
 
-/// Table updates that wait for a shard before it is woken for their sake. It takes them before it looks at any packet, and once
-/// in 50 ms, so a few may wait: a wake-up for each would cost more than the update.
+/// A shard is woken when this many table updates are queued. Fewer can wait, because the shard applies them
+/// before any packet and at least every 50 ms. A wake-up for each would cost more than the update.
 const UPDATES_WORTH_A_WAKE: usize = 256;
 
-/// Why a message was not taken.
+/// The reason why a message could not be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// The shard has [`mailbox::OUTGOING_CAPACITY`] messages waiting; this one is dropped and counted.
@@ -66,7 +66,7 @@ pub enum SendError {
     Ended,
 }
 
-/// One shard from outside.
+/// The channels and counters of one shard.
 struct Link {
     remote: Remote,
     ring: crossbeam_channel::Sender<Ring>,
@@ -87,7 +87,7 @@ struct Inner {
     died: watch::Sender<Option<usize>>,
 }
 
-/// Tells that the thread that holds it panicked.
+/// A guard that reports a panic of the thread that holds it.
 struct LastWords {
     shard: usize,
     died: watch::Sender<Option<usize>>,
@@ -116,11 +116,12 @@ impl std::fmt::Debug for Dataplane {
 }
 
 impl Dataplane {
-    /// Starts one packet thread a shard. Without `tun` no user data is forwarded, and a ping to `own_address` inside a
-    /// session is answered here. `inbound` has one sender a shard ([`super::inbound::channels`]). `passage` leads to the other
-    /// nodes of a cluster. The threads sign on to `pulses`.
+    /// Starts one packet thread per shard. Without `tun`, no user data is forwarded, and the threads answer
+    /// subscribers' pings to `own_address`. `inbound` has one sender per shard
+    /// ([`super::inbound::channels`]). `passage` provides inter-node forwarding in a cluster. The threads
+    /// report their progress to `pulses`.
     ///
-    /// All shards are put together before the first thread runs, since each knows all others; hence the length.
+    /// All shards are built before the first thread starts, because each needs the channels of all others.
     ///
     /// # Errors
     /// An eventfd, a socket on the cluster port or a thread could not be created.
@@ -207,7 +208,7 @@ impl Dataplane {
             threads: Mutex::default(),
             died: watch::Sender::default(),
         };
-        // If a thread cannot be had, dropping `inner` ends those before it.
+        // If a thread cannot be spawned, dropping `inner` stops those already running.
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
         Ok(Self {
             inner: Arc::new(inner),
@@ -227,17 +228,17 @@ impl Dataplane {
         let _ = inner.fast.set(started);
     }
 
-    /// The kernel's share of the work, or why it has none; `None` if none was asked for.
+    /// Returns the fast path or the reason why it failed to start, or `None` if it was never requested.
     pub fn fast_path(&self) -> Option<&Result<FastPath, FastError>> {
         self.inner.fast.get()
     }
 
-    /// The same for whoever does not care why there is none.
+    /// Returns the fast path if it has started.
     pub fn fast(&self) -> Option<&FastPath> {
         self.fast_path()?.as_ref().ok()
     }
 
-    /// Where an operator's trace gets subscribers' packets.
+    /// Returns the tap that copies subscriber packets for an operator's trace.
     pub fn tap(&self) -> &Tap {
         &self.inner.tap
     }
@@ -247,7 +248,7 @@ impl Dataplane {
         &self.inner.trunks
     }
 
-    /// Both paths use these trunks from now on.
+    /// Sets the trunks that the fast path and the slow path use.
     pub fn set_trunks(&self, usable: Vec<Trunk>) {
         if let Some(fast) = self.fast() {
             let faultless = usable.iter().filter(|trunk| trunk.refused.is_empty());
@@ -265,19 +266,20 @@ impl Dataplane {
         self.inner.links.len()
     }
 
-    /// Holds the shard whose packet thread has panicked, if one has: its tunnels are mute then.
+    /// Returns a channel that reports the shard whose packet thread has panicked, if any. That shard's
+    /// tunnels no longer work.
     pub fn deaths(&self) -> watch::Receiver<Option<usize>> {
         self.inner.died.subscribe()
     }
 
-    /// Where the node listens for L2TP, ports resolved.
+    /// Returns the L2TP listen addresses, with the ports actually bound.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.inner.addresses
     }
 
-    /// Gives a change to all shards. Waits while a shard has [`mailbox::UPDATE_CAPACITY`] changes before it, which a packet
-    /// thread never makes long: it waits for nobody itself. A datagram that arrives after this call finds the change
-    /// made; the shard need not have made it before.
+    /// Sends a table update to all shards. Blocks while a shard has [`mailbox::UPDATE_CAPACITY`] updates
+    /// queued, which is brief because packet threads never wait for other threads. The update may not be
+    /// applied on return, but any datagram that arrives later sees it.
     ///
     /// # Errors
     /// [`SendError::Ended`].
@@ -305,10 +307,11 @@ impl Dataplane {
         last.update(update)
     }
 
-    /// Sends a control message from `local` (see [`crate::dataplane::TunnelEntry::local`]) to `peer` by way of `shard`.
+    /// Sends a control message from `local` (see [`crate::dataplane::TunnelEntry::local`]) to `peer` through
+    /// `shard`.
     ///
     /// # Errors
-    /// The message is dropped then.
+    /// The message could not be queued, and is dropped.
     pub fn send_control(
         &self,
         shard: usize,
@@ -321,11 +324,11 @@ impl Dataplane {
         queued
     }
 
-    /// As [`Self::send_control`], for whoever has more to send and calls [`Self::wake`] then. The message gets the IPsec
-    /// protection of its `tunnel`.
+    /// Like [`Self::send_control`], but the caller must call [`Self::wake`] after queueing its messages. The
+    /// message gets the IPsec protection of its `tunnel`.
     ///
     /// # Errors
-    /// The message is dropped then.
+    /// The message could not be queued, and is dropped.
     pub fn queue_control(
         &self,
         shard: usize,
@@ -345,11 +348,12 @@ impl Dataplane {
         )
     }
 
-    /// Gives a PPP frame to its shard, which sends it after [`Self::wake`], numbered if the session is sequenced. With `fresh_until`
-    /// (time since boot, see [`super::clock::since_boot`]) it is dropped and counted as `stale` if its turn comes later.
+    /// Queues a PPP frame, which its shard sends after [`Self::wake`], with a sequence number if the session
+    /// is sequenced. A frame that is still queued at `fresh_until` (see [`super::clock::since_boot`]) is
+    /// dropped and counted as `stale`.
     ///
     /// # Errors
-    /// The frame is dropped then.
+    /// The frame could not be queued, and is dropped.
     ///
     /// # Panics
     /// If the counters of the session are for another number of shards.
@@ -375,38 +379,38 @@ impl Dataplane {
         )
     }
 
-    /// Has a shard send what is queued for it.
+    /// Wakes a shard so that it sends its queued messages.
     pub fn wake(&self, shard: usize) {
         if let Some(link) = self.inner.links.get(shard) {
             link.remote.wake.notify();
         }
     }
 
-    /// From `until` (time since boot) on no user data is forwarded and no echo answered; what is dropped is counted as `isolated`. It
-    /// may be moved at any time; before it is first set there is no end.
+    /// Sets the forwarding deadline (time since boot). After it, user data and echoes are dropped and counted
+    /// as `isolated`. The deadline can be changed at any time, and initially there is none.
     pub fn set_forward_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let before = self.inner.forward_until_ms.swap(until, Ordering::Relaxed);
-        // What merely goes on for longer can wait for the next renewal.
+        // A mere extension can wait for the next lease renewal.
         let is_urgent = until < before || before == 0 && until > 0;
         if let Some(fast) = self.fast().filter(|_| is_urgent) {
             fast.renew();
         }
     }
 
-    /// Whether there is no such end, as for a node that is alone.
+    /// Returns whether there is no forwarding deadline, as on a standalone node.
     pub fn forwards_for_ever(&self) -> bool {
         self.inner.forward_until_ms.load(Ordering::Relaxed) == u64::MAX
     }
 
-    /// Until `until` (time since boot) the forwarding table has all that the cluster's has: who calls an address that no session has is told
-    /// so. Before this is first set nobody is.
+    /// Sets until when (time since boot) the forwarding table is known to be in sync with the cluster. Only
+    /// until then do packets to unassigned addresses get an ICMP Unreachable. Initially none do.
     pub fn set_knows_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.inner.knows_until_ms.store(until, Ordering::Relaxed);
     }
 
-    /// The way in for what other nodes pass here.
+    /// Returns the handle that delivers packets from other nodes to the shards.
     pub fn entrance(&self) -> Entrance {
         Entrance::new(self.inner.links.iter().map(|link| link.remote.clone()))
     }
@@ -425,9 +429,10 @@ impl Dataplane {
         self.inner.refused.load(Ordering::Relaxed)
     }
 
-    /// Ends the packet threads and waits for them. Messages given before are sent. Sockets and TUN are closed then.
+    /// Stops the packet threads and waits for them. Queued messages are sent first, and then the sockets and
+    /// the TUN device are closed.
     ///
-    /// The last handle does the same when it is dropped.
+    /// Dropping the last handle has the same effect.
     pub fn shutdown(&self) {
         self.inner.shutdown();
     }
@@ -481,7 +486,7 @@ impl Inner {
     }
 }
 
-/// Of a shard's packet thread.
+/// Returns the name of a shard's packet thread.
 fn name(shard: usize) -> String {
     format!("packets-{shard}")
 }
@@ -494,7 +499,7 @@ impl Drop for Inner {
 
 impl Link {
     fn update(&self, update: TableUpdate) -> Result<(), SendError> {
-        // The thread must be awake to make room, so a full channel is told before it is waited for.
+        // Only a running thread drains the channel, so wake it before blocking on a full one.
         let is_urgent = matches!(update, TableUpdate::Attach(..));
         let update = match self.remote.updates.try_send(update) {
             Ok(()) => {

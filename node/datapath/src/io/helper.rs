@@ -8,10 +8,11 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::logging::stderr;
 
-/// Has these signals arrive at a descriptor, which never blocks. To be called before any thread is started.
+/// Blocks these signals and returns a non-blocking signalfd for them. Must be called before any thread is
+/// started.
 ///
 /// # Errors
-/// No descriptor is left.
+/// The process has run out of file descriptors.
 pub fn signals(wanted: impl IntoIterator<Item = Signal>) -> nix::Result<SignalFd> {
     let wanted: SigSet = wanted.into_iter().collect();
     wanted.thread_block()?;

@@ -3,24 +3,26 @@
 use caps::{CapSet, Capability};
 use nix::sys::stat::{Mode, umask};
 
-/// Files that are made from now on are for this user alone: the session table names subscribers.
+/// Sets the umask so that only this user can access new files, because the session table contains subscriber
+/// data.
 pub fn keep_files_private() {
     umask(Mode::from_bits_truncate(0o077));
 }
 
-/// What the node can make use of: the first for the TUN interface and routes, all three for the fast path.
+/// The capabilities that the node uses: the first for the TUN interface and routes, and all three for the
+/// fast path.
 const CAPABILITIES: [Capability; 3] = [
     Capability::CAP_NET_ADMIN,
     Capability::CAP_BPF,
     Capability::CAP_PERFMON,
 ];
 
-/// Takes up the capabilities that this process may have and has not: a container gives a user who is not root none, but the program's file in
-/// our image does. To be called before there are threads.
+/// Makes the permitted capabilities effective. A container gives a non-root user none, but the binary in
+/// Holdfast's image has file capabilities. Must be called before any thread is started.
 pub fn take_up_capabilities() {
     for capability in CAPABILITIES {
         if caps::has_cap(None, CapSet::Permitted, capability).unwrap_or(false) {
-            // Without it the node says itself what it lacks.
+            // On failure, the node reports the missing capability when it needs it.
             let _ = caps::raise(None, CapSet::Effective, capability);
         }
     }
@@ -38,7 +40,7 @@ pub(super) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
     opened
 }
 
-/// What the fast path would need and this process has not taken up; empty if it has all.
+/// Returns the capabilities that the fast path needs and that are not effective.
 pub fn lacks_for_fast_path() -> Vec<&'static str> {
     let named = [
         (Capability::CAP_BPF, "CAP_BPF"),
@@ -49,13 +51,14 @@ pub fn lacks_for_fast_path() -> Vec<&'static str> {
     missing.map(|(_, name)| name).collect()
 }
 
-/// As [`forwards_ipv4`].
+/// Like [`forwards_ipv4`], for IPv6.
 pub fn forwards_ipv6() -> bool {
     std::fs::read_to_string("/proc/sys/net/ipv6/conf/all/forwarding")
         .map_or(true, |value| value.trim() != "0")
 }
 
-/// Whether the kernel forwards IPv4 packets between interfaces. True where that cannot be read: a warning would be a guess.
+/// Returns whether IPv4 forwarding is enabled. Returns `true` if the setting cannot be read, to avoid a false
+/// warning.
 pub fn forwards_ipv4() -> bool {
     std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").map_or(true, |value| value.trim() != "0")
 }

@@ -9,73 +9,73 @@ use tokio::sync::mpsc;
 
 use crate::dataplane::mppe;
 
-/// Messages that may wait for the control side of one shard; more are dropped and counted as `inbound_full`. Messages
-/// with tunnel id 0, which anybody can send, get half of it and are counted as `setup_full` beyond (S-9). PPP frames get three
-/// quarters.
+/// Capacity of one shard's queue to the control plane. Further messages are dropped and counted as
+/// `inbound_full`. Messages with tunnel ID 0, which any host can send, may fill half of it, and are then
+/// counted as `setup_full` (S-9). PPP frames may fill three quarters.
 pub const INBOUND_CAPACITY: usize = 4096;
 
-/// From the packet thread of a tunnel's shard (of the shard that the kernel chose, if the tunnel id is 0) to the
-/// control side of that shard.
+/// A message from a shard's packet thread to its control plane. The shard is that of the tunnel, or the one
+/// that the kernel chose if the tunnel ID is 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Inbound {
     /// A control message with a well-formed header, from its tunnel's peer if the tunnel id is not 0.
     Control {
-        /// Where it came from.
+        /// The sender's address and port.
         from: SocketAddr,
-        /// The address and port it was sent to, which is where the answer leaves from.
+        /// The local address and port, from which the reply must be sent.
         to: SocketAddr,
-        /// Our tunnel id in the header, 0 = not known yet.
+        /// The local tunnel ID from the header, or 0 if none is assigned yet.
         tunnel: u16,
-        /// The message without octets behind its Length.
+        /// The message, truncated to its Length field.
         datagram: Vec<u8>,
     },
     /// A PPP frame other than user data, as the data message carried it (`FF 03` and a two-octet protocol may be
     /// missing).
     Ppp {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id.
+        /// The local session ID.
         session: SessionId,
         /// The frame.
         frame: Vec<u8>,
     },
-    /// What another node received for a tunnel of ours, as it thought.
+    /// A message that another node relayed, because its table shows this node as the tunnel's owner.
     Relayed {
-        /// Of the tunnel's group, as the other node knew it.
+        /// The epoch of the tunnel's group, according to the relaying node.
         epoch: Epoch,
         /// A control message or a PPP frame.
         message: Box<Inbound>,
     },
-    /// An operator at another node wants a session ended, or a tunnel with all of its sessions.
+    /// An operator's request, from another node, to end a session or a whole tunnel.
     Disconnect {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id; `None`: all.
+        /// The local session ID, or `None` for the whole tunnel.
         session: Option<SessionId>,
     },
     /// Half of the last block of Ns is used: commit the next one and grant it
     /// ([`crate::dataplane::sequence::SendSequence::grant`]).
     SequenceLow {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id.
+        /// The local session ID.
         session: SessionId,
-        /// The committed end so far; the next block begins here.
+        /// The end of the committed numbers, where the next block starts.
         reserved: u64,
     },
     /// An MPPE session needs more keys, or has a receive position to store.
     Mppe {
-        /// Our id.
+        /// The local tunnel ID.
         tunnel: TunnelId,
-        /// Our id.
+        /// The local session ID.
         session: SessionId,
-        /// What to commit.
+        /// The change to commit.
         request: Box<mppe::Request>,
     },
 }
 
-/// Whether a PPP frame is an LCP Terminate-Request. Of a switched session, the packet thread sends such a frame on and gives the control
-/// side a copy, which tells it that the subscriber is hanging up.
+/// Returns whether a PPP frame is an LCP Terminate-Request. In a tunnel-switched session, the packet thread
+/// relays such a frame and copies it to the control plane, to signal that the subscriber is hanging up.
 pub fn is_terminate_request(frame: &[u8]) -> bool {
     let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
     frame.starts_with(&[0xc0, 0x21, 5])
@@ -92,10 +92,11 @@ fn is_echo(frame: &[u8]) -> bool {
     matches!(frame, [0xc0, 0x21, 9 | 10, ..])
 }
 
-/// After a longer stall, a PPP frame or an SCCRQ may have been retransmitted to another node, and its old copy would restart the setup.
+/// Maximum age of a queued PPP setup frame or SCCRQ. After a longer stall, it may have been retransmitted to
+/// another node, and the old copy would restart the setup.
 pub const SETUP_LIFE: Duration = Duration::from_secs(1);
 
-/// One bounded channel a shard.
+/// Creates one bounded channel per shard.
 pub fn channels(shards: usize) -> (Vec<mpsc::Sender<Inbound>>, Vec<mpsc::Receiver<Inbound>>) {
     (0..shards).map(|_| mpsc::channel(INBOUND_CAPACITY)).unzip()
 }

@@ -35,25 +35,26 @@ const IKE_PORT: u16 = 500;
 /// strongSwan is not expected to count its marks up to this one, which takes half a year at one connection per second.
 const UNREACHED_MARK: u32 = 1 << 24;
 
-/// What the monitor has published.
+/// The IPsec state that the monitor has published.
 #[derive(Debug, Default)]
 pub struct View {
     /// The rules of the running configuration.
     pub rules: Arc<Rules>,
     /// The SAs and interfaces.
     pub channels: Arc<Channels>,
-    /// What keeps LACs from being served, each with its remedy.
+    /// Problems that prevent LACs from being served, each with its remedy.
     pub problems: Vec<String>,
 }
 
-/// See the module. Its thread ends when it is dropped. The default monitor has no rules and no thread.
+/// Monitors the kernel's IPsec state on a thread, which ends when the monitor is dropped. The default monitor
+/// has no rules and no thread.
 #[derive(Debug, Default)]
 pub struct Monitor {
     dataplane: Weak<Dataplane>,
     view: ArcSwap<View>,
     /// Locked from reading the kernel until publishing, so that an older view never replaces a newer one.
     settings: Mutex<Settings>,
-    /// For route lookups. It is opened again after an error.
+    /// The socket for route lookups. It is reopened after an error.
     routes: Mutex<Option<Netlink>>,
 }
 
@@ -69,7 +70,7 @@ struct Settings {
 }
 
 impl Monitor {
-    /// Publishes the rules and the current state before it returns.
+    /// Starts the monitor, and publishes the rules and the current state before returning.
     ///
     /// # Errors
     /// The thread could not be started.
@@ -132,7 +133,8 @@ impl Monitor {
         }
     }
 
-    /// Reads everything again. What cannot be read is missing, so no datagram is sent for it.
+    /// Rereads and publishes the whole state. An SA or interface that cannot be read is treated as absent, so
+    /// no datagram is sent through it.
     fn refresh(&self, settings: &mut Settings) {
         let (before, mut problems) = (self.view(), Vec::new());
         let interfaces = interfaces(settings.interfaces.as_deref());
@@ -202,7 +204,7 @@ impl Monitor {
         }
         let ports: Vec<_> = dataplane.addresses().iter().map(SocketAddr::port).collect();
         let found = associations::find(&policies, &states, &ports, before);
-        // One example stands for all, so that the log does not repeat itself for each client.
+        // Report only one example, so that the log has no line for each client.
         if let Some((peer, why)) = found.unusable.iter().min_by_key(|(peer, why)| (*why, *peer)) {
             problems.push(format!("the IPsec SA with {peer} is not used: {why}"));
         }
@@ -222,7 +224,8 @@ impl Monitor {
     }
 }
 
-/// Whether a process listens on the IKE port in this network namespace. `None` if the kernel does not say.
+/// Returns whether a process listens on the IKE port in this network namespace, or `None` if that cannot be
+/// determined.
 pub fn has_ike_daemon() -> Option<bool> {
     let tables = ["udp", "udp6"].map(|name| std::fs::read_to_string(format!("/proc/net/{name}")).ok());
     let port = format!(":{IKE_PORT:04X}");
@@ -235,7 +238,7 @@ pub fn has_ike_daemon() -> Option<bool> {
     tables[0].as_ref().map(|_| tables.iter().flatten().any(has_ike))
 }
 
-/// The monitor's thread.
+/// The main loop of the monitor's thread.
 fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
     let (mut has_changed, mut polled, mut pause) = (false, Instant::now(), Duration::ZERO);
     loop {
@@ -254,7 +257,7 @@ fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
         let Some(monitor) = seen.upgrade() else { return };
         if let Notice::Changed(added) = notice {
             has_changed = true;
-            // This must not wait for the pause.
+            // Stop the fast path immediately, without waiting for the pause.
             if added.iter().any(Policy::applies_to_plain_traffic) {
                 monitor.note_policies(true);
             }
@@ -267,7 +270,8 @@ fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
     }
 }
 
-/// Returns whether anything was deleted. An SA that stays is reported as unusable, and tried again after the next change.
+/// Deletes orphaned SAs and policies, and returns whether any was deleted. An SA that remains is reported as
+/// unusable, and retried after the next change.
 fn delete(xfrm: &mut Netlink, orphans: &orphans::Orphans<'_>) -> bool {
     let sas = orphans
         .states

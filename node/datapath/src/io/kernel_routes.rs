@@ -19,34 +19,34 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::io::kernel_routes";
 
-/// The time between two attempts at what failed.
+/// Interval for retrying failed route changes.
 const RETRY: Duration = Duration::from_secs(5);
 /// `RT_TABLE_MAIN`.
 const MAIN: u32 = 254;
 
-/// See the module.
+/// Keeps the kernel's routes to the TUN interface in sync with the wanted networks.
 #[derive(Debug)]
 pub struct KernelRoutes {
     netlink: Netlink,
     interface: u32,
-    /// What comes back with the device's link.
+    /// The routes that are restored together with the device's link.
     device: BTreeSet<IpNet>,
     present: BTreeSet<IpNet>,
     failed: BTreeSet<IpNet>,
     retry_at: Duration,
     restored: Arc<AtomicU64>,
-    /// The value of `restored` for which `present` holds.
+    /// The value of `restored` for which `present` is valid.
     seen: u64,
     /// Routes of an earlier process, which may no longer be wanted.
     inherited: Vec<IpNet>,
 }
 
 impl KernelRoutes {
-    /// Of the device, which has the routes `device` already, and maybe those of the process before.
-    /// `restored` counts up whenever its link was set up again.
+    /// Starts managing the routes of a TUN device that already has the routes `device`, and possibly those of
+    /// a previous process. `restored` is incremented whenever the link is set up again.
     ///
     /// # Errors
-    /// No netlink socket.
+    /// The netlink socket cannot be opened.
     pub fn open(link: &TunLink, device: BTreeSet<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
         let inherited: Vec<_> = link.left_routes(MAIN)?.into_iter().map(|(to, _)| to).collect();
         Ok(Self {
@@ -119,7 +119,7 @@ impl KernelRoutes {
         }
     }
 
-    /// Metric 0 is before any other; a removal with it takes whichever there is to the device.
+    /// Builds the route for `to`. Metric 0 has the highest priority, and on removal it matches any metric.
     fn route(&self, to: IpNet) -> Route {
         Route {
             to,

@@ -18,26 +18,26 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 pub use self::name::{Search, find, find_at_once, listen};
 
-/// Octets of the words that go with a descriptor.
+/// Maximum length of the text that accompanies a descriptor.
 const WORDS_MAX: usize = 256;
 
-/// Neither bound nor connected.
+/// Opens a socket that is neither bound nor connected.
 pub fn open() -> io::Result<Socket> {
     Socket::new(Domain::UNIX, Type::SEQPACKET, None)
 }
 
-/// What `ss -x` shows as `@name`.
+/// Returns the abstract address that `ss -x` shows as `@name`.
 pub fn address(name: &str) -> io::Result<SockAddr> {
     SockAddr::unix(format!("\0{name}"))
 }
 
-/// User and process at the other end, as they were when it connected or began to listen.
+/// Returns the peer's user ID and process ID, as of when it connected or started listening.
 pub fn peer(socket: &Socket) -> io::Result<(u32, i32)> {
     let peer = getsockopt(socket, PeerCredentials)?;
     Ok((peer.uid(), peer.pid()))
 }
 
-/// Whether a process of this user may be at the other end: root and this process's own user may.
+/// Returns whether this user is trusted as a peer: root and this process's own user are.
 pub fn is_ours(uid: u32) -> bool {
     is_trusted(uid, geteuid().as_raw())
 }
@@ -46,7 +46,7 @@ fn is_trusted(uid: u32, own: u32) -> bool {
     uid == 0 || uid == own
 }
 
-/// Some words, and a descriptor of any kind with them.
+/// Sends a text message, optionally with a file descriptor.
 pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Result<()> {
     let descriptor = descriptor.map(|file| [file.as_raw_fd()]);
     let rights = descriptor.as_ref().map(|one| ControlMessage::ScmRights(one));
@@ -55,10 +55,11 @@ pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Resu
         .map(drop)
 }
 
-/// What [`send`] has sent.
+/// Receives a message from [`send`].
 ///
 /// # Errors
-/// `UnexpectedEof` when the other end is gone; ENOBUFS when this process may have no more descriptors.
+/// `UnexpectedEof` if the peer has closed the connection; ENOBUFS if this process has reached its descriptor
+/// limit.
 pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
     let (mut words, mut control) = ([0; WORDS_MAX], nix::cmsg_space!(RawFd));
     let mut descriptors = Vec::new();
@@ -67,7 +68,7 @@ pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
         let message = recvmsg::<()>(socket.as_raw_fd(), &mut into, Some(&mut control), flags)?;
         for control in message.cmsgs()? {
             if let ControlMessageOwned::ScmRights(numbers) = control {
-                // SAFETY: the kernel has just made them for us.
+                // SAFETY: the kernel has just created these descriptors, and nothing else owns them.
                 descriptors.extend(
                     numbers
                         .into_iter()
@@ -86,7 +87,7 @@ pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
     ))
 }
 
-/// The kernel does not do so for a socket with a timeout: signal(7).
+/// Retries `call` after EINTR. The kernel does not restart calls on a socket with a timeout; see signal(7).
 fn again_after_signals(mut call: impl FnMut() -> nix::Result<usize>) -> io::Result<usize> {
     loop {
         match call() {

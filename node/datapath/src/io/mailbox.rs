@@ -15,17 +15,19 @@ use super::wake::Wake;
 use crate::dataplane::TableUpdate;
 use crate::dataplane::ipsec::Via;
 
-/// Table updates that may wait for a shard; whoever has more waits.
+/// Capacity of a shard's queue of table updates. When it is full, the sender blocks.
 pub const UPDATE_CAPACITY: usize = 16_384;
-/// Control and PPP messages that may wait to be sent by a shard; more are refused.
+/// Capacity of a shard's queue of outgoing control and PPP messages. Further messages are rejected.
 pub const OUTGOING_CAPACITY: usize = 8192;
-/// Messages of datagrams that may wait for the shard they are handed to; more are dropped and counted.
+/// Capacity of a shard's queue of datagram batches from other shards. Further datagrams are dropped and
+/// counted.
 pub const HAND_OVER_CAPACITY: usize = 1024;
 
-/// Parcels from other nodes or shards that may wait for a shard; the packets of further ones are dropped and counted.
+/// Capacity of a shard's queue of packet batches for anchored sessions, from other nodes or shards. Further
+/// packets are dropped and counted.
 pub const PASSED_CAPACITY: usize = 1024;
 
-/// A message of the control side.
+/// A message that the control plane wants sent.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Control {
@@ -46,9 +48,9 @@ pub(crate) enum Outgoing {
 pub(crate) struct HandedOver {
     pub(crate) from: SocketAddr,
     pub(crate) to: SocketAddr,
-    /// One behind another.
+    /// The datagrams, concatenated.
     pub(crate) octets: Vec<u8>,
-    /// Octets of each but the last.
+    /// Size of each datagram but the last.
     pub(crate) segment: usize,
     /// TOS or Traffic Class of the IP header.
     pub(crate) tos: u8,
@@ -56,13 +58,13 @@ pub(crate) struct HandedOver {
 }
 
 impl HandedOver {
-    /// The datagrams, in `octets`.
+    /// Returns the ranges of the datagrams in `octets`.
     pub(crate) fn segments(&self) -> Segments {
         Segments::new(0..self.octets.len(), self.segment)
     }
 }
 
-/// The thread's end.
+/// The receiving ends of a packet thread's channels.
 pub(crate) struct Mailbox {
     pub(crate) updates: Receiver<TableUpdate>,
     pub(crate) outgoing: Receiver<Outgoing>,
@@ -71,7 +73,7 @@ pub(crate) struct Mailbox {
     pub(crate) wake: Arc<Wake>,
 }
 
-/// The end of everybody else.
+/// The sending ends of a packet thread's channels.
 #[derive(Clone)]
 pub(crate) struct Remote {
     pub(crate) updates: Sender<TableUpdate>,
@@ -81,7 +83,7 @@ pub(crate) struct Remote {
     pub(crate) wake: Arc<Wake>,
 }
 
-/// Both ends of one shard's channels.
+/// Creates both ends of one shard's channels.
 pub(crate) fn open() -> io::Result<(Mailbox, Remote)> {
     let (updates_sender, updates) = bounded(UPDATE_CAPACITY);
     let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);

@@ -11,15 +11,15 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use crate::dataplane::ledger::CacheLine;
 
-/// An empty file that is on no disk; `/proc` shows the name.
+/// Creates an empty in-memory file (memfd). `/proc` shows its name.
 ///
 /// # Errors
-/// The kernel's.
+/// memfd_create(2) failed.
 pub fn file(name: &str) -> io::Result<File> {
     Ok(memfd_create(name, MFdFlags::MFD_CLOEXEC)?.into())
 }
 
-/// The beginning of such a file, or of a map of the fast path, in place.
+/// A shared memory mapping of the start of a memfd or a BPF array map.
 #[derive(Debug)]
 pub struct Mapping {
     first: *mut CacheLine,
@@ -27,14 +27,14 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// So many lines, which a file has to have. Those that nobody touches take no memory.
+    /// Maps `lines` cache lines; the file must be at least that long. Untouched pages use no memory.
     ///
     /// # Errors
-    /// The kernel's.
+    /// mmap(2) failed.
     pub fn of(memory: impl AsFd, lines: usize) -> io::Result<Self> {
         let (descriptor, access) = (memory.as_fd().as_raw_fd(), libc::PROT_READ | libc::PROT_WRITE);
         let octets = lines * size_of::<CacheLine>();
-        // SAFETY: a new mapping at a place of the kernel's choice disturbs nothing.
+        // SAFETY: a new mapping at an address that the kernel chooses affects no existing memory.
         let first = unsafe { libc::mmap(ptr::null_mut(), octets, access, libc::MAP_SHARED, descriptor, 0) };
         if first == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
@@ -43,7 +43,7 @@ impl Mapping {
         Ok(Self { first, lines })
     }
 
-    /// For as long as this process lives.
+    /// Leaks the mapping, so that it stays valid for the lifetime of the process.
     pub fn for_good(self) -> &'static [CacheLine] {
         Box::leak(Box::new(self))
     }
@@ -53,14 +53,15 @@ impl Deref for Mapping {
     type Target = [CacheLine];
 
     fn deref(&self) -> &[CacheLine] {
-        // SAFETY: mapped until `self` is dropped, and aligned to a page. A line is atomics alone, so others may write to it.
+        // SAFETY: the memory is page-aligned and stays mapped until `self` is dropped. A cache line contains
+        // only atomics, so concurrent writes are allowed.
         unsafe { std::slice::from_raw_parts(self.first, self.lines) }
     }
 }
 
 impl Drop for Mapping {
     fn drop(&mut self) {
-        // SAFETY: our own mapping, of which nothing is borrowed any more.
+        // SAFETY: `self` owns the mapping, and no borrow of it remains.
         unsafe { libc::munmap(self.first.cast(), self.lines * size_of::<CacheLine>()) };
     }
 }

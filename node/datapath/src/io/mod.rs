@@ -1,5 +1,5 @@
-//! The daemon's kernel interfaces: L2TP and RADIUS sockets, the TUN interface, netlink, XDP, the clock and the packet
-//! threads.
+//! The daemon's kernel interfaces: L2TP and RADIUS sockets, the TUN interface, netlink, XDP, the clock and
+//! the packet threads.
 //!
 //! ```text
 //!    LACs                                                     control plane
@@ -7,11 +7,11 @@
 //!     v                                                    Inbound  |  v  (bounded channels, one wake-up each)
 //!   steering (BPF in the kernel) --> shard 0 .. n-1: socket <-> dataplane <-> TUN queue
 //!                                       ^------- datagrams of other shards' tunnels
-//!                                       ^------> packets of anchored sessions, from and to other nodes (passage)
+//!                                       ^------> packets of anchored sessions, from and to other nodes
 //! ```
 //!
-//! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to the shards,
-//! which open nothing themselves.
+//! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to
+//! the shards, which open nothing themselves.
 
 #![allow(unsafe_code)]
 
@@ -57,5 +57,5 @@ pub use pulse::{Condition, Pulse, Pulses};
 pub use socket::{SocketError, SocketGroup};
 pub use tun::{LeftTun, Tun, TunConfig, TunError, TunLink};
 
-/// The largest datagram, octets of UDP payload, that is received or sent. Jumbo frames fit.
+/// The largest UDP payload that is received or sent, in bytes. It is enough for jumbo frames.
 pub const MAX_DATAGRAM: usize = 9216;

@@ -33,49 +33,54 @@ pub use port_guard::guard_ports;
 pub use untracked::Untracked;
 pub(in crate::io) use untracked::{NESTED, attributes};
 
-/// `rtm_protocol` of our routes, by which BIRD tells them from others'; unassigned in the kernel and in iproute2.
+/// The `rtm_protocol` value of Holdfast's routes, by which BIRD recognizes them. Neither the kernel nor
+/// iproute2 assigns this value.
 pub const ROUTE_PROTOCOL: u8 = 171;
-/// `struct nlmsghdr` in octets.
+/// Size of `struct nlmsghdr` in bytes.
 const HEADER: usize = 16;
-/// The kernel answers within the system call that sends the request; what takes this long will never come.
+/// The kernel replies within the system call that sends the request, so a reply that takes this long will
+/// never arrive.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A route through an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Where to.
+    /// Destination prefix.
     pub to: IpNet,
     /// Index of the interface.
     pub interface: u32,
-    /// Number of the table.
+    /// Routing table ID.
     pub table: u32,
-    /// Who made it (`rtm_protocol`).
+    /// Origin of the route (`rtm_protocol`).
     pub protocol: u8,
-    /// Its priority. Zero is the first in IPv4, 1024 in IPv6, and any for a removal.
+    /// Route priority. Zero means the highest priority in IPv4, 1024 in IPv6, and any metric when a route is
+    /// removed.
     pub metric: u32,
 }
 
-/// A conversation with the kernel.
+/// A blocking netlink socket.
 #[derive(Debug)]
 pub struct Netlink {
     socket: Socket,
     sequence: u32,
 }
 
-/// A request under construction: its header, whose length is known at the end, then what it holds.
+/// A netlink request under construction: header and payload. The length in the header is filled in last.
 pub(in crate::io) struct Request(Vec<u8>);
 
 impl Netlink {
+    /// Opens a `NETLINK_ROUTE` socket.
+    ///
     /// # Errors
-    /// The kernel's.
+    /// The socket could not be created.
     pub fn open() -> io::Result<Self> {
         Self::open_to(libc::NETLINK_ROUTE)
     }
 
-    /// With another part of the kernel: `NETLINK_NETFILTER` and so on.
+    /// Opens a socket for a netlink protocol such as `NETLINK_NETFILTER`.
     ///
     /// # Errors
-    /// EPROTONOSUPPORT where the kernel lacks it.
+    /// EPROTONOSUPPORT if the kernel lacks the protocol.
     pub(in crate::io) fn open_to(part: libc::c_int) -> io::Result<Self> {
         let family = Domain::from(libc::AF_NETLINK);
         let socket = Socket::new(family, Type::RAW, Some(Protocol::from(part)))?;
@@ -86,11 +91,11 @@ impl Netlink {
     /// Sets a link up or down.
     ///
     /// # Errors
-    /// ENODEV when it is gone; EPERM without CAP_NET_ADMIN.
+    /// ENODEV if the interface does not exist; EPERM without CAP_NET_ADMIN.
     pub fn set_link(&mut self, interface: u32, up: bool) -> io::Result<()> {
         let up = if up { libc::IFF_UP as u32 } else { 0 };
         let mut request = Request::new(libc::RTM_NEWLINK, 0);
-        // struct ifinfomsg: family, padding, type, index, flags, which of them change.
+        // struct ifinfomsg: family, padding, type, index, flags, change mask.
         request.octets(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
         for word in [interface, up, libc::IFF_UP as u32] {
             request.octets(&word.to_ne_bytes());
@@ -98,10 +103,11 @@ impl Netlink {
         self.ask(request)
     }
 
-    /// Gives an interface an address of its own: a /32 or /128, usable at once. That it has it already is no error.
+    /// Adds a /32 or /128 address to an interface, for immediate use. Succeeds if the interface already has
+    /// the address.
     ///
     /// # Errors
-    /// The kernel's.
+    /// The kernel rejected the request.
     pub fn add_address(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
         let flags = libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
         let mut request = Request::new(libc::RTM_NEWADDR, flags);
@@ -115,7 +121,7 @@ impl Netlink {
         self.ask(request)
     }
 
-    /// Adds a route, or leaves it as it is.
+    /// Adds a route. Succeeds if the route already exists.
     ///
     /// # Errors
     /// ENETDOWN or ENETUNREACH while the link is down.
@@ -127,10 +133,10 @@ impl Netlink {
         ))
     }
 
-    /// Adds a route where there is none to the same destination with the same metric, whoever made it.
+    /// Adds a route without replacing an existing one.
     ///
     /// # Errors
-    /// EEXIST when there is.
+    /// EEXIST if a route of any origin has the same destination and metric.
     pub fn add_new_route(&mut self, route: &Route) -> io::Result<()> {
         self.ask(route_request(
             libc::RTM_NEWROUTE,
@@ -139,10 +145,10 @@ impl Netlink {
         ))
     }
 
-    /// Removes a route. That it or its interface is not there is no error.
+    /// Removes a route. Succeeds if the route or its interface does not exist.
     ///
     /// # Errors
-    /// The kernel's.
+    /// The kernel rejected the request.
     pub fn remove_route(&mut self, route: &Route) -> io::Result<()> {
         match self.ask(route_request(libc::RTM_DELROUTE, 0, route)) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENODEV)) => Ok(()),
@@ -163,7 +169,8 @@ impl Netlink {
     }
 }
 
-/// What NLMSG_ERROR says of the request `sequence`; `None` is another answer, to a request that was given up.
+/// Parses the NLMSG_ERROR result of request `sequence`. Returns `None` for other messages, such as a late
+/// reply to an abandoned request.
 fn acknowledgement(answer: &[u8], sequence: u32) -> Option<io::Result<()>> {
     let word = |at: usize| {
         let octets = answer.get(at..at + 4)?;
@@ -220,7 +227,7 @@ impl Request {
         self.0.extend_from_slice(octets);
     }
 
-    /// `struct rtattr`: length with itself, type, value, padding to four octets.
+    /// Appends a `struct rtattr`: length including the header, type, value, and padding to four bytes.
     pub(in crate::io) fn attribute(&mut self, kind: u16, value: &[u8]) {
         let length = u16::try_from(4 + value.len()).expect("values are addresses and words");
         self.octets(&length.to_ne_bytes());

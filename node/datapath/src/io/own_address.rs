@@ -10,28 +10,30 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 const LOG_TARGET: &str = "holdfast::io::own_address";
 
-/// Strict, as `rp_filter` has it (RFC 3704).
+/// The `rp_filter` value for strict reverse path filtering (RFC 3704).
 const STRICT: u8 = 1;
-/// Any will do: nothing is sent there.
+/// An arbitrary port for `connect`. No packet is sent to it.
 const DISCARD: u16 = 9;
 
-/// Which IPv4 sources of the host's own the kernel takes from the TUN device.
+/// The local IPv4 addresses that the kernel accepts as the source of a packet from the TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Accepted {
-    /// None.
+    /// No local address.
     #[default]
     Nothing,
-    /// That of the device.
+    /// Only the TUN device's address.
     Device,
-    /// Any.
+    /// Any local address.
     All,
 }
 
 impl Accepted {
-    /// Has the kernel take as much as it may from a new device. A container may have its settings read-only.
+    /// Enables `accept_local` on a new device, and returns the sources that the kernel then accepts. The
+    /// sysctls may be read-only in a container.
     pub fn by_device(name: &str) -> Self {
         let setting = |interface: &str, key: &str| format!("/proc/sys/net/ipv4/conf/{interface}/{key}");
-        // Where that of "all" is set too it has no effect, and the packet threads drop what the kernel says.
+        // This has no effect if `send_redirects` is enabled for "all". The packet threads then drop the
+        // kernel's redirects.
         let _ = fs::write(setting(name, "send_redirects"), "0");
         if let Err(error) = fs::write(setting(name, "accept_local"), "1") {
             tracing::info!(
@@ -42,7 +44,7 @@ impl Accepted {
             );
             return Self::Nothing;
         }
-        // The stricter of the two holds.
+        // The kernel uses the higher of the two values.
         let filters = ["all", name].map(|interface| {
             let value = fs::read_to_string(setting(interface, "rp_filter"));
             value.map_or(0, |value| value.trim().parse().unwrap_or(0))
@@ -53,8 +55,8 @@ impl Accepted {
         }
     }
 
-    /// The source for an error to `to` that goes by way of the TUN device, whose address is `device`. `None`: the kernel would take
-    /// none of ours.
+    /// Returns the source address for an ICMP error to `to` that is written to the TUN device, whose address
+    /// is `device`. Returns `None` if the kernel would accept no local address.
     pub fn towards(self, to: IpAddr, device: Ipv4Addr) -> Option<IpAddr> {
         match (self, to) {
             (Self::Nothing, IpAddr::V4(_)) => None,
@@ -64,7 +66,7 @@ impl Accepted {
     }
 }
 
-/// The address from which the kernel would speak to `to`, if that reaches beyond the link.
+/// Returns the source address that the kernel would select for `to`, unless it is link-local.
 pub fn towards(to: IpAddr) -> Option<IpAddr> {
     let any: IpAddr = match to {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -73,40 +73,41 @@ mod too_big;
 
 const LOG_TARGET: &str = "holdfast::io::shard";
 
-/// What a packet thread is given.
+/// The settings, descriptors and channels that a packet thread starts with.
 pub(crate) struct Shard {
     pub(crate) policy: Policy,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
-    /// Brings the fast path's ring, if there ever is one.
+    /// Delivers the fast path's ring, if one is ever created.
     pub(crate) coming_ring: crossbeam_channel::Receiver<Ring>,
-    /// Sockets and TUN may have filled while there was no process.
+    /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
-    /// All shards, this one too.
+    /// Mailboxes of all shards, including this one.
     pub(crate) shards: Vec<Remote>,
-    /// The control side of all shards.
+    /// Channels to the control threads of all shards.
     pub(crate) inbound: Vec<mpsc::Sender<Inbound>>,
-    /// The other members of a cluster, and this thread's sockets for them. The worker takes both.
+    /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
     pub(crate) passage: Option<(Arc<dyn Passage>, Sockets)>,
     pub(crate) counters: Arc<ShardCounters>,
     pub(crate) stop: Arc<AtomicBool>,
     /// Milliseconds since boot until which user data may be forwarded.
     pub(crate) forward_until_ms: Arc<AtomicU64>,
-    /// Milliseconds since boot until which this node knows which addresses nobody has.
+    /// Milliseconds since boot until which this node's table is current enough to report an address as
+    /// unassigned.
     pub(crate) knows_until_ms: Arc<AtomicU64>,
-    /// What the kernel takes from the TUN.
+    /// The local source addresses that the kernel accepts from the TUN device.
     pub(crate) accepted: Accepted,
     /// The trunks of Ethernet pseudowires, and the lease for them.
     pub(crate) trunks: Arc<Trunks>,
-    /// Whose packets an operator sees.
+    /// Selects the packets to copy for an operator's packet trace.
     pub(crate) tap: Arc<Tap>,
-    /// Who watches over the threads hears of this one each time it wakes up.
+    /// Reports progress to the thread watchdog on each wakeup.
     pub(crate) pulse: Pulse,
 }
 
 impl Shard {
-    /// The thread. Ends when it is told to.
+    /// Runs the event loop until `stop` is set.
     pub(crate) fn run(self) {
         let mut poller = Poller::default();
         let wake = poller.add(&*self.mailbox.wake);
@@ -146,7 +147,7 @@ struct Ready {
     members: Option<usize>,
     tun: Option<usize>,
     ring: usize,
-    /// That of the first trunk. The trunks come last, because they change.
+    /// Index of the first trunk. The trunks come last, because they change.
     trunks: usize,
 }
 
@@ -154,19 +155,20 @@ struct Worker {
     shard: Shard,
     table: ForwardingTable,
     send: SendBatch,
-    /// Packets of the batch that is being received, on their way to the TUN.
+    /// Collects the packets of the current batch that will be written to the TUN device.
     coalescer: Coalescer,
-    /// Where the kernel lets us write many of them at once.
+    /// Writes many packets to the TUN device in one system call, if the kernel allows it.
     ring: Option<WriteRing>,
-    /// By shard: its datagrams of the message that is being handled.
+    /// Datagrams of the current GRO message that belong to other shards, indexed by shard.
     leaving: Vec<Vec<u8>>,
-    /// Brings the packets that the fast path leaves to the queues.
+    /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<Ring>,
-    /// By shard: the packets of its anchored sessions that this round has brought.
+    /// Packets of other shards' anchored sessions that were collected in this iteration, indexed by shard.
     parcels: Vec<Parcel>,
-    /// The other members, in a cluster.
+    /// Inter-node forwarding state. `None` on a standalone node.
     members: Option<Members>,
-    /// The end of the ownership lease, as it was before the last table updates were taken. Trunks and MPPE keys need it.
+    /// The end of the ownership lease, as read before the latest table updates were applied. Trunks and MPPE
+    /// keys need the lease.
     lease: Duration,
     ethernet: Ethernet,
     probing: Probing,
@@ -174,15 +176,15 @@ struct Worker {
     encrypted_until: Option<Duration>,
     /// Holds the packet that is being fragmented.
     scratch: Vec<u8>,
-    /// When this round began, since boot.
+    /// Start of the current iteration, as time since boot.
     now: Duration,
-    /// Whether user data may be forwarded, as looked at before this batch.
+    /// Whether user data may be forwarded. Checked before each batch.
     forwards: bool,
     errors: Errors,
     filter_answers: Allowance,
     lcp_echoes: Allowance,
     early: Allowance,
-    /// Log lines about datagrams that should have been encrypted.
+    /// Rate limit for log lines about datagrams that should have been encrypted.
     clear_text: Allowance,
     tapping: Tapping,
     stall: StallDetector,
@@ -190,11 +192,12 @@ struct Worker {
     clearing: Option<Keep>,
     shapers: Shapers,
     paths: PathProbe,
-    /// The thread has slept, so what comes first may come alone: it is sent on before more is looked for.
+    /// Whether the thread has just slept. The first packet may then be the only one, so it is forwarded
+    /// before the thread reads more.
     slept: bool,
 }
 
-/// A wait that took longer was one: a look at what is there takes a tenth of it.
+/// A poll that takes longer than this has slept. A poll that returns immediately takes a tenth of this time.
 const SLEPT: Duration = Duration::from_micros(5);
 
 impl Worker {
@@ -253,7 +256,8 @@ impl Worker {
         self.wait(ready, receive);
         self.take_updates();
         self.send_outgoing();
-        // Most of it came before what waits in the sockets: the kernel joins what one LAC sends for several tunnels.
+        // Handle datagrams from other shards first, because most are older than those in the sockets. They
+        // reach the wrong shard when GRO coalesces one LAC's datagrams for several tunnels.
         if !self.shard.mailbox.handed_over.is_empty() {
             self.look_for_stall(receive);
             self.take_handed_over();
@@ -309,7 +313,7 @@ impl Worker {
         }
     }
 
-    /// Waits for something to do and begins the round.
+    /// Waits for a ready descriptor or a timer, and starts the iteration.
     fn wait(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
         let now = self.look_for_stall(receive);
         let mailbox = &self.shard.mailbox;
@@ -341,7 +345,7 @@ impl Worker {
         self.shard.pulse.beat(self.now);
     }
 
-    /// Takes the updates that wait now; what comes meanwhile wakes the thread again.
+    /// Applies the table updates that are queued now. Later updates wake the thread again.
     fn take_updates(&mut self) {
         for _ in 0..self.shard.mailbox.updates.len() {
             let Ok(update) = self.shard.mailbox.updates.try_recv() else {
@@ -351,7 +355,8 @@ impl Worker {
                 self.shapers.prepare(entry);
             }
             if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
-                // Without marks, all datagrams count as clear text. The IPsec monitor reports the cause.
+                // Without marks, all datagrams are treated as clear text. The IPsec monitor reports the
+                // cause.
                 self.shard
                     .sockets
                     .iter()

@@ -1,11 +1,13 @@
-//! Passes the packets of anchored sessions to the node that owns them. A session is anchored if one thread must handle
-//! its packets, because that thread assigns sequence numbers or holds MPPE keys.
+//! Inter-node forwarding: sends the packets of anchored sessions to the node that owns them. A session is
+//! anchored if one thread must handle its packets, because that thread assigns sequence numbers or holds MPPE
+//! keys.
 //!
-//! Each packet thread sends encrypted UDP datagrams directly to a packet thread of the owner ([`wire`]). It uses the
-//! TLS connection between the members instead while the owner does not confirm that these datagrams arrive.
+//! Each packet thread sends encrypted UDP datagrams directly to a packet thread of the owner ([`wire`]).
+//! Until the owner confirms that these datagrams arrive, the thread uses the TLS connection between the
+//! members instead.
 //!
-//! A packet is passed at most once. A packet from another node is handled or dropped but never passed again, so no loop
-//! can form when nodes disagree about ownership.
+//! A packet from another node is handled or dropped but never forwarded again, so no loop can form when nodes
+//! disagree about ownership.
 
 pub(crate) mod parcel;
 pub(crate) mod receiver;
@@ -27,17 +29,17 @@ use holdfast_protocol::TunnelId;
 use self::parcel::Parcel;
 use super::mailbox::Remote;
 
-/// Packets that a packet thread sends over the TLS connections in one second at most; more are dropped and counted as
-/// `pass_full`. Raft shares these connections.
+/// Maximum packets per second that a packet thread sends over the TLS connections, which Raft also uses. The
+/// excess is dropped and counted as `pass_full`.
 pub const STREAM_PACKETS_PER_SECOND: u32 = 5_000;
 
 /// The most packet threads that a node can have.
 const LANES_MAX: usize = 256;
 
-/// The datagrams of one packet thread. Its number is that thread's shard.
+/// Identifies the datagram stream of one sending packet thread. The value is that thread's shard number.
 pub type Lane = u16;
 
-/// Why a packet did not go to the owner of its session.
+/// Why a packet could not be forwarded to the owner of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotPassed {
     /// The owner is dead, or not known yet.
@@ -46,41 +48,43 @@ pub enum NotPassed {
     Full,
 }
 
-/// The other members, as a packet thread sees them. No method may wait.
+/// The cluster operations that a packet thread needs for inter-node forwarding. No method may block.
 pub trait Passage: Send + Sync {
-    /// The living member that owns `tunnel`, unless it is this node.
+    /// Returns the live member that owns `tunnel`, unless it is this node.
     fn owner(&self, tunnel: TunnelId) -> Option<NodeId>;
 
-    /// The round-trip time to another member. `None` unless that is a living member.
+    /// Returns the round-trip time to `node`, or `None` if it is not a live member.
     fn round_trip(&self, node: NodeId) -> Option<Duration>;
 
-    /// Where datagrams for a member go. `None` if it is not connected, or runs a release that does not know them.
+    /// Returns a member's UDP address and key, or `None` if the member is not connected or its release does
+    /// not support these datagrams.
     fn destination(&self, node: NodeId) -> Option<Arc<Destination>>;
 
     /// Sends one packet over the TLS connection. Returns whether it was queued.
     fn send_by_stream(&self, node: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool;
 
-    /// The member that encrypts its datagrams with the key of this ID, and that key.
+    /// Looks up a key ID. Returns the member that encrypts its datagrams with that key, and the key.
     fn source(&self, key: u64) -> Option<(NodeId, Arc<wire::Key>)>;
 
-    /// Tells a member that full-size datagrams of one of its packet threads arrive.
+    /// Confirms to a member that full-size datagrams from one of its packet threads are arriving.
     fn confirm(&self, node: NodeId, lane: Lane);
 
     /// The UDP socket of the cluster port, whose `SO_REUSEPORT` group the packet threads join.
     fn socket(&self) -> BorrowedFd<'_>;
 }
 
-/// A member that accepts datagrams. It lasts as long as the TLS connection to that member.
+/// The UDP address and key for sending datagrams to a member. Valid for the lifetime of the TLS connection to
+/// that member.
 #[derive(Debug)]
 pub struct Destination {
     address: SocketAddr,
     key: Arc<wire::Key>,
-    /// By lane: how often the member has confirmed that the datagrams arrive.
+    /// Number of confirmations received from the member, indexed by lane.
     confirmations: [AtomicU32; LANES_MAX],
 }
 
 impl Destination {
-    /// A member that has confirmed nothing yet.
+    /// Creates a destination without any confirmations.
     pub fn new(address: SocketAddr, key: Arc<wire::Key>) -> Self {
         Self {
             address,
@@ -97,7 +101,8 @@ impl Destination {
     }
 }
 
-/// Takes the packets that arrive over the TLS connections. It does not keep the packet threads running.
+/// Delivers packets that arrive over the TLS connections to the packet threads. Holding it does not keep
+/// those threads running.
 #[derive(Clone)]
 pub struct Entrance {
     shards: Arc<[Remote]>,
@@ -116,8 +121,8 @@ impl Entrance {
         }
     }
 
-    /// Gives a packet to the shard of `tunnel`. Returns `false` if the packet is too long, or if the shard has ended or has
-    /// [`super::mailbox::PASSED_CAPACITY`] parcels waiting. Never waits.
+    /// Queues a packet for the shard of `tunnel` without blocking. Returns false if the packet is too long,
+    /// or if the shard has stopped or already has [`super::mailbox::PASSED_CAPACITY`] bundles queued.
     pub fn take(&self, tunnel: TunnelId, packet: &[u8]) -> bool {
         let shard = &self.shards[tunnel.shard(self.shards.len())];
         let is_taken = packet.len() <= parcel::PACKET_MAX

@@ -13,19 +13,20 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use super::tun::{ioctl, request};
 use crate::dataplane::path::UNLIMITED;
 
-/// Asks. It keeps a socket for each address of ours that LACs send to.
+/// Queries path MTUs. Caches one socket for each local address that LACs send to.
 #[derive(Debug, Default)]
 pub struct PathProbe(Vec<(IpAddr, UdpSocket)>);
 
 impl PathProbe {
-    /// The largest IP packet, octets, that may leave from `local` to `peer`.
+    /// Returns the path MTU from `local` to `peer` in bytes.
     ///
     /// # Errors
-    /// There is no route, or `local` is not ours.
+    /// There is no route, or `local` is not an address of this host.
     pub fn mtu(&mut self, local: Option<IpAddr>, peer: SocketAddr) -> io::Result<u16> {
         let local = local.filter(|local| local.is_ipv4() == peer.is_ipv4() && !local.is_unspecified());
         let Some(local) = local else {
-            // Once connected, a socket without an address of its own keeps the one that the kernel chose: a new one each time.
+            // Use a new socket each time, because a wildcard socket keeps the source address from its first
+            // `connect`.
             let any: IpAddr = match peer {
                 SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -43,7 +44,7 @@ impl PathProbe {
     }
 }
 
-/// The MTU of the interface that has an address of ours, octets.
+/// Returns the MTU in bytes of the interface that has the local address `own`.
 pub fn interface_mtu(own: IpAddr) -> Option<u16> {
     let has_it = |interface: &InterfaceAddress| {
         let address = interface.address.as_ref()?;
@@ -54,7 +55,7 @@ pub fn interface_mtu(own: IpAddr) -> Option<u16> {
     let interface = getifaddrs().ok()?.find(|interface| has_it(interface).is_some())?;
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
     let mut request = request(&interface.interface_name);
-    // SAFETY: SIOCGIFMTU takes an ifreq, and fills the field that is read then.
+    // SAFETY: SIOCGIFMTU takes an ifreq, and fills the union field that is read afterwards.
     let mtu = unsafe {
         ioctl(socket.as_raw_fd(), libc::SIOCGIFMTU, &mut request).ok()?;
         request.ifr_ifru.ifru_mtu

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libc::{POLLERR, POLLHUP, POLLIN, POLLNVAL, c_int, pollfd};
 
-/// A fixed list of descriptors to wait for. Whoever makes it keeps them open as long.
+/// A list of descriptors to wait for. The caller must keep them open while they are in the list.
 #[derive(Debug, Default)]
 pub(crate) struct Poller {
     descriptors: Vec<pollfd>,
@@ -20,7 +20,7 @@ impl Poller {
         index
     }
 
-    /// Returns the index for a descriptor that comes later.
+    /// Reserves an index for a descriptor that is set later.
     pub(crate) fn reserve(&mut self) -> usize {
         self.descriptors.push(pollfd {
             fd: -1,
@@ -39,12 +39,11 @@ impl Poller {
         self.descriptors.truncate(count);
     }
 
-    /// How many descriptors there are.
     pub(crate) fn len(&self) -> usize {
         self.descriptors.len()
     }
 
-    /// Waits until one is ready or `timeout`, counted in whole milliseconds, is over.
+    /// Waits until a descriptor is ready or `timeout` expires. The timeout is rounded down to milliseconds.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<()> {
         let timeout = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
         // SAFETY: the pointer and the count describe the vector.
@@ -69,17 +68,17 @@ impl Poller {
         }
     }
 
-    /// Whether the descriptor can be read without waiting (an error counts: reading fetches it).
+    /// Returns whether a read would not block. This includes a pending error, which the read then returns.
     pub(crate) fn is_ready(&self, index: usize) -> bool {
         self.descriptors[index].revents != 0
     }
 
-    /// Whether the descriptor is of no use any more.
+    /// Returns whether poll(2) reported an error, a hangup or an invalid descriptor.
     pub(crate) fn is_broken(&self, index: usize) -> bool {
         self.descriptors[index].revents & (POLLERR | POLLHUP | POLLNVAL) != 0
     }
 
-    /// Waits for it no more: poll(2) passes over negative descriptors.
+    /// Stops polling a descriptor by setting it to -1, which poll(2) ignores.
     pub(crate) fn forget(&mut self, index: usize) {
         self.descriptors[index].fd = -1;
         self.descriptors[index].revents = 0;

@@ -1,7 +1,8 @@
-//! Progress of the threads that a node needs.
+//! Tracks the progress of the daemon's essential threads, to detect stalls and hangs.
 //!
-//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every round of its loop. The health monitor and the
-//! heartbeat thread read the pulses. Dropping a pulse signs its thread off, unless the thread panics.
+//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every iteration of its loop. The health
+//! monitor and the heartbeat thread read these reports. Dropping the handle unregisters the thread, unless
+//! the thread is panicking.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,9 +14,10 @@ use holdfast_cluster::liveness::Health;
 
 const LOG_TARGET: &str = "holdfast::io::pulse";
 
-/// Threads that are watched at once: every shard and a few more.
+/// Maximum number of monitored threads. This covers all shards and a few other threads.
 const MAX_PULSES: usize = 512;
-/// A thread that is silent for this long needs a restart of the daemon. A disk may block the table's thread for some seconds.
+/// The daemon needs a restart if a thread makes no progress for this long. The limit is high because a disk
+/// may block the table's thread for several seconds.
 const DEAD: Duration = Duration::from_secs(20);
 /// After this long, a hung control-plane thread also stops the heartbeats, so that the parent process kills a daemon that no service manager has
 /// restarted.
@@ -23,21 +25,22 @@ const DEAD_FOR_PARENT: Duration = Duration::from_secs(60);
 /// A pause is stored in one word: its end in milliseconds, and its length in these low bits.
 const LENGTH_BITS: u32 = 20;
 
-/// The pulses of all threads, and what follows from them.
+/// The progress reports of all monitored threads, and the node health derived from them.
 #[derive(Debug, Default)]
 pub struct Pulses {
     threads: Mutex<Vec<Arc<Watched>>>,
     condition: Mutex<Condition>,
-    /// Since when no watch process receives the heartbeats.
+    /// Start of the current period in which no watch process receives the heartbeats.
     unwatched_since: Mutex<Option<Duration>>,
 }
 
-/// What the health monitor has found.
+/// The result of the health monitor's latest check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
-    /// Of this node's threads.
+    /// Health of this node's threads.
     pub health: Health,
-    /// This member can forward, and no other member is known to be better off. Taking it off the network would help no subscriber.
+    /// This member can forward, and no other member is known to be healthier. Withdrawing its routes would
+    /// help no subscriber.
     pub is_indispensable: bool,
 }
 
@@ -47,19 +50,19 @@ struct Watched {
     limit: Duration,
     /// The node cannot forward packets without this thread.
     forwards: bool,
-    /// Of the last beat, milliseconds since boot.
+    /// Time of the last progress report, in milliseconds since boot.
     last: AtomicU64,
     /// The last long pause that has not been collected; see [`LENGTH_BITS`].
     pause: AtomicU64,
     over: AtomicBool,
 }
 
-/// One thread's pulse; cheap enough for a packet thread.
+/// The handle with which one thread reports progress. It is cheap enough for a packet thread.
 #[derive(Debug)]
 pub struct Pulse(Arc<Watched>);
 
 impl Pulse {
-    /// The thread makes progress.
+    /// Records that the thread is making progress.
     pub fn beat(&self, now: Duration) {
         let now = milliseconds(now);
         let length = now.saturating_sub(self.0.last.load(Ordering::Relaxed));
@@ -70,7 +73,7 @@ impl Pulse {
         }
     }
 
-    /// The thread is no longer watched, however it ends.
+    /// Stops monitoring the thread, even if it panics.
     pub fn sign_off(&self) {
         self.0.over.store(true, Ordering::Relaxed);
     }
@@ -78,7 +81,7 @@ impl Pulse {
 
 impl Drop for Pulse {
     fn drop(&mut self) {
-        // A thread that panics has not ended on purpose.
+        // A panicking thread stays registered, so that it is detected as hung.
         if !std::thread::panicking() {
             self.sign_off();
         }
@@ -86,22 +89,22 @@ impl Drop for Pulse {
 }
 
 impl Pulses {
-    /// From now on the packet thread `name` counts as hung if it does not beat for `limit`.
+    /// Registers a packet thread. The thread is considered hung if it reports no progress for `limit`.
     pub fn sign_on(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
         self.watch(name, limit, true, now)
     }
 
-    /// The same for a thread of the control plane, without which the node still forwards.
+    /// Like [`Self::sign_on`], but for a control plane thread, which forwarding does not depend on.
     pub fn sign_on_control(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
         self.watch(name, limit, false, now)
     }
 
-    /// The hung thread that has been silent for longest, and for how long.
+    /// Returns the name of the thread that has been hung longest, and the time since its last report.
     pub fn late(&self, now: Duration) -> Option<(String, Duration)> {
         self.latest(now, |_, _| true)
     }
 
-    /// The same among the threads that need a restart of the daemon.
+    /// Like [`Self::late`], but only for hangs that require a restart of the daemon.
     pub fn dead(&self, now: Duration) -> Option<(String, Duration)> {
         let is_spared = self.condition().is_indispensable;
         self.latest(now, |thread, silent| {
@@ -109,7 +112,8 @@ impl Pulses {
         })
     }
 
-    /// The same among the threads because of which the node must leave the network: a hung packet thread, or a thread that has long been dead.
+    /// Like [`Self::late`], but only for hangs that require withdrawing the node's routes: a hung packet
+    /// thread, or a thread for which a restart is long overdue.
     pub fn fatal(&self, now: Duration) -> Option<(String, Duration)> {
         self.latest(now, |thread, _| thread.forwards)
             .or_else(|| self.dead(now).filter(|(_, silent)| *silent >= DEAD_FOR_PARENT))
@@ -127,28 +131,28 @@ impl Pulses {
         pauses
     }
 
-    /// What the health monitor last found.
+    /// Returns the health monitor's latest result.
     pub fn condition(&self) -> Condition {
         *lock(&self.condition)
     }
 
-    /// For the health monitor.
+    /// Stores the health monitor's latest result.
     pub fn set_condition(&self, condition: Condition) {
         *lock(&self.condition) = condition;
     }
 
-    /// For the heartbeat thread: whether a watch process is connected.
+    /// Records whether a watch process is connected. The heartbeat thread calls this.
     pub fn set_watched(&self, now: Duration, is_watched: bool) {
         let mut since = lock(&self.unwatched_since);
         *since = (!is_watched).then(|| since.unwrap_or(now));
     }
 
-    /// For how long the heartbeats have reached no watch process. Zero if the node sends none.
+    /// Returns how long no watch process has received the heartbeats, or zero if the node sends none.
     pub fn unwatched_for(&self, now: Duration) -> Duration {
         lock(&self.unwatched_since).map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
-    /// Threads beyond [`MAX_PULSES`] are not watched.
+    /// Registers a thread. Threads beyond [`MAX_PULSES`] are not monitored.
     fn watch(&self, name: &str, limit: Duration, forwards: bool, now: Duration) -> Pulse {
         let watched = Arc::new(Watched {
             name: name.to_owned(),

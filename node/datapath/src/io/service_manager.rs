@@ -6,27 +6,29 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-/// The process has started: whoever waits for that goes on.
+/// Reports that startup is complete (`READY=1`).
 pub fn started() {
     tell(&[NotifyState::Ready]);
 }
 
-/// How it is, in a line.
+/// Sets the one-line status text of the service.
 pub fn status(text: &str) {
     tell(&[NotifyState::Status(&one_line(text))]);
 }
 
-/// It gets on: to be said several times within [`watchdog`].
+/// Sends a watchdog keepalive. Call this several times per [`watchdog`] period.
 pub fn alive() {
     tell(&[NotifyState::Watchdog]);
 }
 
-/// After how long a silence the service manager starts it anew; `None`: it does not.
+/// Returns the time without keepalives after which the service manager restarts the daemon, or `None` if the
+/// watchdog is disabled.
 pub fn watchdog() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
-/// A stop that has been ordered waits, and why; to be said again before `patience` is over.
+/// Extends the stop timeout by `patience`, and shows `text` as the reason for the delay. Call this again
+/// before the extension expires.
 pub fn stop_waits(text: &str, patience: Duration) {
     let microseconds = u32::try_from(patience.as_micros()).unwrap_or(u32::MAX);
     tell(&[
@@ -35,18 +37,18 @@ pub fn stop_waits(text: &str, patience: Duration) {
     ]);
 }
 
-/// Whether the whole host is going down. Only systemd knows.
+/// Returns whether the whole host is shutting down. This works only with systemd.
 pub fn host_stops() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").output();
     asked.is_ok_and(|output| output.stdout.trim_ascii() == b"stopping")
 }
 
-/// A line break would begin another message.
+/// Replaces line breaks, which would start another sd_notify assignment.
 fn one_line(text: &str) -> String {
     text.replace(['\n', '\r'], " ")
 }
 
 fn tell(states: &[NotifyState<'_>]) {
-    // Its socket may be gone or full; the next word may get through.
+    // Ignore errors. The socket may be closed or full, and the next notification may succeed.
     let _ = sd_notify::notify(states);
 }

@@ -21,7 +21,7 @@ use super::steering;
 
 const LOG_TARGET: &str = "holdfast::io::socket";
 
-/// What a socket's queues are asked to hold, octets: some ten milliseconds at 4 Gb/s.
+/// Requested size of each socket buffer in bytes, enough for about ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
 
 /// asm-generic/socket.h
@@ -30,41 +30,41 @@ const SO_RCVMARK: c_int = 75;
 /// Why the sockets could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
-    /// Somebody listens there already.
+    /// Another process is already listening on the address.
     #[error(
         "UDP {address} is in use by another process (is another holdfast running?); stop that process or \
          listen on another address"
     )]
     AddressInUse {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
     },
-    /// The configuration names it twice.
+    /// The configuration lists the address twice.
     #[error("UDP {address} is listed twice")]
     Twice {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
     },
     /// The host does not have the address.
     #[error("cannot listen on UDP {address}: this host does not have that address")]
     AddressNotAvailable {
-        /// Which.
+        /// The listen address.
         address: SocketAddr,
     },
     /// The process may not use the port.
     #[error("cannot listen on UDP {address}: permission denied (privileged ports need CAP_NET_BIND_SERVICE)")]
     NotPermitted {
-        /// Which.
+        /// The listen address.
         address: SocketAddr,
     },
-    /// Anything else.
+    /// Any other I/O error.
     #[error("cannot listen on UDP {address}: {step}: {source}")]
     Io {
-        /// Which socket.
+        /// The listen address.
         address: SocketAddr,
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// What the kernel said.
+        /// The kernel's error.
         source: io::Error,
     },
 }
@@ -72,11 +72,11 @@ pub enum SocketError {
 /// One socket of one shard.
 #[derive(Debug)]
 pub struct ShardSocket {
-    /// Where it listens; the address may be a wildcard. A raw socket for L2TPv3 over IP has the port 0.
+    /// The listen address, which may be a wildcard. A raw socket for L2TPv3 over IP has port 0.
     pub address: SocketAddr,
     socket: Socket,
-    /// What the kernel last said of how many messages it had no room for. It counts from when the socket was opened and
-    /// wraps.
+    /// The last seen value of the kernel's receive buffer overflow counter, which starts when the socket is
+    /// opened and wraps.
     dropped: Cell<u32>,
 }
 
@@ -89,7 +89,8 @@ impl ShardSocket {
         }
     }
 
-    /// How many messages the kernel had no room for since it last told; `total` is what it tells now.
+    /// Returns the number of messages dropped since the previous call. `total` is the kernel's current
+    /// overflow counter.
     pub(crate) fn newly_dropped(&self, total: u32) -> u64 {
         u64::from(total.wrapping_sub(self.dropped.replace(total)))
     }
@@ -115,28 +116,29 @@ impl AsFd for ShardSocket {
     }
 }
 
-/// The sockets of all shards, bound and steered.
+/// The bound L2TP sockets of all shards, with the steering program attached.
 #[derive(Debug)]
 pub struct SocketGroup {
     addresses: Vec<SocketAddr>,
     by_shard: Vec<Vec<ShardSocket>>,
-    /// Whether some are of the process before.
+    /// Whether any socket was inherited from the previous process.
     pub(super) is_adopted: bool,
 }
 
 impl SocketGroup {
-    /// Opens `shards` (at least one) sockets for each address. Port 0 takes a free one, the same for all shards.
+    /// Opens `shards` (at least one) sockets for each address. Port 0 selects one free port for all shards.
     ///
     /// # Errors
-    /// The first that went wrong; nothing stays open.
+    /// Returns the first error, and closes all sockets.
     pub fn open(listen: &[SocketAddr], shards: usize) -> Result<Self, SocketError> {
         Self::adopt(listen, shards, Vec::new())
     }
 
-    /// The same with the [`Self::descriptors`] that the process before has left, as far as they reach.
+    /// Like [`Self::open`], but reuses the [`Self::descriptors`] inherited from the previous process, and
+    /// opens only the missing sockets.
     ///
     /// # Errors
-    /// The first that went wrong.
+    /// Returns the first error.
     pub fn adopt(listen: &[SocketAddr], shards: usize, left: Vec<File>) -> Result<Self, SocketError> {
         let is_adopted = !left.is_empty();
         let mut left: Vec<Socket> = left.into_iter().map(|file| OwnedFd::from(file).into()).collect();
@@ -156,7 +158,7 @@ impl SocketGroup {
                 if shard == 0 {
                     steer(&socket, *address, shards)?;
                 }
-                // Many datagrams of one size and sender in one message.
+                // GRO delivers many equally sized datagrams from one sender in one message.
                 refused = refused.or(set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1).err());
                 sockets.push(ShardSocket::new(*address, socket));
             }
@@ -179,7 +181,7 @@ impl SocketGroup {
     /// Adds raw sockets for L2TPv3 over IP protocol 115 at the same addresses. This needs `CAP_NET_RAW`.
     ///
     /// # Errors
-    /// The first that went wrong; none is added then.
+    /// Returns the first error, and adds no socket.
     pub fn add_ip_transport(&mut self) -> io::Result<()> {
         let (shards, all) = (self.shards(), || self.addresses.iter().map(SocketAddr::ip));
         // A wildcard socket also gets the packets for the other addresses of its family.
@@ -204,22 +206,23 @@ impl SocketGroup {
         Ok(())
     }
 
-    /// Where the sockets listen, in the order of the configuration.
+    /// Returns the listen addresses in configuration order.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// How many shards have sockets here.
+    /// Returns the number of shards.
     pub fn shards(&self) -> usize {
         self.by_shard.len()
     }
 
-    /// All sockets, in the order in which they have joined their groups: the kernel steers by it.
+    /// Returns all sockets in the order in which they joined their groups. The kernel's steering depends on
+    /// this order.
     pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.by_shard.iter().flatten().map(AsFd::as_fd)
     }
 
-    /// The sockets of each shard, one a listening address.
+    /// Returns the sockets of each shard, one per listen address.
     pub(crate) fn into_shards(self) -> Vec<Vec<ShardSocket>> {
         self.by_shard
     }
@@ -281,7 +284,7 @@ fn next_of_group(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, 
         let socket = open(address, true)?;
         return bind(&socket, address).map(|()| socket);
     };
-    // Another release may have made it.
+    // Set the options again, because a different release may have created the socket.
     set_options(&left[at], address.is_ipv6()).map_err(|source| SocketError::Io {
         address,
         step: "socket options",
@@ -290,14 +293,14 @@ fn next_of_group(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, 
     Ok(left.remove(at))
 }
 
-/// Messages for which a socket had no room before it was ours.
+/// Reads the socket's drop counter, which can be above zero for an inherited socket.
 fn dropped_so_far(socket: &Socket) -> u32 {
     let mut figures = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
     let (at, mut length) = (
         figures.as_mut_ptr().cast(),
         size_of_val(&figures) as libc::socklen_t,
     );
-    // SAFETY: the kernel writes no more than `length` octets, and none if it refuses.
+    // SAFETY: the kernel writes at most `length` bytes, and none if the call fails.
     unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),
@@ -310,7 +313,8 @@ fn dropped_so_far(socket: &Socket) -> u32 {
     figures[libc::SK_MEMINFO_DROPS as usize]
 }
 
-/// Binds for a moment without SO_REUSEPORT; returns the address with its port.
+/// Checks that the address is free by binding briefly without SO_REUSEPORT. Returns the address with its
+/// actual port.
 fn probe(address: SocketAddr) -> Result<SocketAddr, SocketError> {
     let socket = open(address, false)?;
     bind(&socket, address)?;
@@ -349,7 +353,8 @@ fn open(address: SocketAddr, reuse_port: bool) -> Result<Socket, SocketError> {
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP)).map_err(fail("socket"))?;
     socket.set_nonblocking(true).map_err(fail("O_NONBLOCK"))?;
     if address.is_ipv6() {
-        // IPv4 has its own sockets: a mapped address would not be steered by the right offset.
+        // IPv4 has separate sockets, because the steering program would use the wrong header offset for
+        // IPv4-mapped traffic.
         socket.set_only_v6(true).map_err(fail("IPV6_V6ONLY"))?;
     }
     socket.set_reuse_port(reuse_port).map_err(fail("SO_REUSEPORT"))?;
@@ -360,11 +365,12 @@ fn open(address: SocketAddr, reuse_port: bool) -> Result<Socket, SocketError> {
 }
 
 fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
-    // PKTINFO: the listening address may be a wildcard, and an answer leaves from the address the datagram came to.
-    // MTU_DISCOVER = INTERFACE: the kernel neither fragments nor believes an ICMP "fragmentation needed", which anybody
-    // can forge, and sets no DF. What is too large is cut inside the tunnel. Other ICMP errors never reach an
-    // unconnected socket without IP_RECVERR.
-    // TOS: congestion that is marked outside goes on inside.
+    // PKTINFO: the listen address may be a wildcard, and a reply must come from the address that the request
+    // was sent to.
+    // MTU_DISCOVER = INTERFACE: the kernel does not fragment, sets no DF, and ignores ICMP "fragmentation
+    // needed", which is easy to forge. Oversized packets are fragmented before encapsulation. Other ICMP
+    // errors never reach an unconnected socket without IP_RECVERR.
+    // TOS: needed to copy outer ECN marks to the inner packet.
     if ipv6 {
         set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1)?;
         set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_RECVTCLASS, 1)?;
@@ -373,12 +379,13 @@ fn set_options(socket: &Socket, ipv6: bool) -> io::Result<()> {
         set_option(socket, libc::IPPROTO_IP, libc::IP_RECVTOS, 1)?;
     }
     set_fragmenting(socket, ipv6, None)?;
-    // With each message, how many had no room before it.
+    // Report the receive buffer overflow counter with each message.
     set_option(socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
     enlarge_buffers(socket)
 }
 
-/// Exceeding `net.core.rmem_max` needs CAP_NET_ADMIN. Without it, the socket gets as much as that limit allows.
+/// Enlarges the send and receive buffers. Without CAP_NET_ADMIN, the size is capped at limits such as
+/// `net.core.rmem_max`.
 pub(super) fn enlarge_buffers(socket: &Socket) -> io::Result<()> {
     if set_option(socket, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER as c_int).is_err() {
         socket.set_recv_buffer_size(BUFFER)?;
@@ -389,13 +396,13 @@ pub(super) fn enlarge_buffers(socket: &Socket) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the kernel report the packet mark of each received message. This needs Linux 5.19.
+/// Makes the kernel report the packet mark of each received message. This needs Linux 5.19.
 pub(super) fn report_marks(socket: &Socket) -> io::Result<()> {
     set_option(socket, libc::SOL_SOCKET, SO_RCVMARK, 1)
 }
 
-/// Gives the group of `socket` its program. Until the last socket has joined the kernel spreads by hash what the program
-/// sends to those not there yet; the shards hand it over.
+/// Attaches the steering program to the group of `socket`. Until all sockets have joined, the kernel
+/// distributes datagrams for the missing sockets by hash, and the receiving shards forward them.
 fn steer(socket: &Socket, address: SocketAddr, shards: usize) -> Result<(), SocketError> {
     let program = steering::program(shards as u32, address.is_ipv6());
     attach(socket, program).map_err(|source| SocketError::Io {
@@ -416,8 +423,8 @@ pub(super) fn attach(socket: &Socket, mut instructions: Vec<libc::sock_filter>) 
 }
 
 pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, value: T) -> io::Result<()> {
-    // SAFETY: the pointer and the length describe `value`, which lives through the call; what it points to itself (the
-    // instructions of a `program`) does too, and the kernel copies it.
+    // SAFETY: the pointer and the length describe `value`, which outlives the call. Any memory that `value`
+    // points to (the instructions of a `program`) also outlives the call, and the kernel copies it.
     let result = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
@@ -444,7 +451,7 @@ mod tests {
         SocketGroup::open(&[address.parse().expect("an address")], shards).expect("loopback sockets")
     }
 
-    /// Which shard's socket holds a datagram now.
+    /// Waits for a datagram, and returns the shard whose socket received it.
     fn taker(group: &SocketGroup) -> Option<usize> {
         let mut buffer = [std::mem::MaybeUninit::uninit(); 64];
         (0..200).find_map(|_| {

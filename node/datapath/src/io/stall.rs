@@ -7,26 +7,27 @@
 
 use std::time::Duration;
 
-/// A thread that did not run for longer has stalled: as long as an acknowledged leader probe proves that its node is a
-/// fresh owner.
+/// A thread has stalled if it did not run for longer than this. The value equals the time for which an
+/// acknowledged leader heartbeat proves that the node is still the owner.
 pub(crate) const STALL: Duration = Duration::from_millis(200);
 
-/// The longest idle wait. A stall may hide in an unused rest of the wait, so this is what [`STALL`] may be exceeded by
-/// unseen: together they stay below the 300 ms of silence after which a node counts as dead. Twenty idle wake-ups a
-/// second cost a thread nothing that could be measured.
+/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL`] by this much
+/// without being detected. The sum stays below the failure timeout of 300 ms. Twenty idle wake-ups per second
+/// have no measurable cost.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
-/// Watches over one thread. All times are since boot ([`super::clock::since_boot`]), so that a suspended host counts.
+/// Detects the stalls of one thread. All times are since boot ([`super::clock::since_boot`]), so they include
+/// host suspension.
 #[derive(Debug)]
 pub(crate) struct StallDetector {
     /// When the thread was last known to run.
     ran: Duration,
-    /// How long it may now be away because it asked to.
+    /// The timeout of the current wait, which is not counted as a stall.
     waits: Duration,
 }
 
 impl StallDetector {
-    /// For a thread that runs at `now`.
+    /// Creates a detector for a thread that is running at `now`.
     pub(crate) fn new(now: Duration) -> Self {
         Self {
             ran: now,
@@ -34,14 +35,15 @@ impl StallDetector {
         }
     }
 
-    /// The thread runs at `now` and goes to wait for `timeout` at most. Ask [`Self::runs`] first: this forgets the time
-    /// before.
+    /// Records that the thread starts to wait for at most `timeout`. Call [`Self::runs`] first, because this
+    /// method does not check the time before `now`.
     pub(crate) fn waits(&mut self, now: Duration, timeout: Duration) {
         self.ran = now;
         self.waits = timeout;
     }
 
-    /// The thread runs at `now`. If it has stalled since it was last known to: for how long at least.
+    /// Records that the thread is running at `now`. If it has stalled since the last report, returns the
+    /// minimum length of the stall.
     pub(crate) fn runs(&mut self, now: Duration) -> Option<Duration> {
         let away = now.saturating_sub(self.ran).saturating_sub(self.waits);
         self.ran = now;
@@ -58,7 +60,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// Runs at 1000 ms.
+    /// Creates a detector for a thread that last ran at 1000 ms.
     fn detector() -> StallDetector {
         StallDetector::new(ms(1000))
     }
@@ -106,7 +108,7 @@ mod tests {
         assert_eq!(detector.runs(ms(1751)), Some(ms(201)));
     }
 
-    /// The wait allows its own time and not that of the work behind it.
+    /// The unused part of a timeout does not excuse slow work after the wakeup.
     #[test]
     fn a_wait_is_used_up_when_the_thread_runs_again() {
         let mut detector = detector();

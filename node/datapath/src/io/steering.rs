@@ -1,9 +1,9 @@
 //! The classic BPF program that steers each datagram to a socket of the `SO_REUSEPORT` group by its tunnel ID
 //! (RFC 2661 §3.1).
 //!
-//! The program computes `(group + index) % shards`, like [`holdfast_protocol::TunnelId::shard`]. A message with tunnel
-//! ID 0, which is an SCCRQ, is steered by its source port. The kernel runs the program with the UDP payload at offset
-//! 0. If a datagram is too short for a load, the program returns 0, and shard 0 drops the runt.
+//! The program computes `(group + index) % shards`, like [`holdfast_protocol::TunnelId::shard`]. A message
+//! with tunnel ID 0, which is an SCCRQ, is steered by its source port. The program's offsets are relative to
+//! the UDP payload. If a datagram is too short for a load, the program returns 0, and shard 0 drops the runt.
 
 use libc::{BPF_NET_OFF, sock_filter};
 
@@ -30,7 +30,7 @@ mod code {
     pub(super) const RETURN_CONSTANT: u16 = 0x06; // RET | K
 }
 
-/// The L bit of the header: a Length field stands before the tunnel id.
+/// The L bit of the header: a Length field precedes the tunnel ID.
 const LENGTH: u32 = 0x4000;
 /// The bit that tells version 3 from version 2.
 const ODD_VERSION: u32 = 0x0001;
@@ -51,7 +51,7 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
 /// The program for a group of `shards` sockets (at least one) of one address family.
 pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let network = BPF_NET_OFF as u32; // a negative offset: from the network header instead of the payload
-    // The ID is at offset 4 behind a Length field and in version 3, and otherwise at offset 2.
+    // The ID is at offset 4 if there is a Length field or the version is 3, and otherwise at offset 2.
     let mut program = vec![
         /* 0 */ step(code::LOAD_HALF, 0),
         /* 1 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0),
@@ -73,7 +73,8 @@ pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     program
 }
 
-/// Turns the tunnel ID in the accumulator into its shard. For the ID 0, it skips the instruction that follows these.
+/// Returns instructions that convert the tunnel ID in the accumulator to its shard. For ID 0, they skip the
+/// first instruction after this sequence.
 fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
     [
         jump(code::JUMP_EQUAL, 0, 8, 0),
@@ -87,10 +88,10 @@ fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
     ]
 }
 
-/// The socket filter of one shard's raw socket for IP protocol 115. Every raw socket gets a copy of each packet, so each
-/// filter passes only those of its own shard. An SCCRQ goes by its source address.
+/// Returns the filter for one shard's raw socket for IP protocol 115. Every raw socket gets a copy of each
+/// packet, so each filter accepts only those of its own shard. An SCCRQ is steered by its source address.
 ///
-/// For IPv4 the kernel runs the filter with the IP header at offset 0, and for IPv6 with the payload there.
+/// The filter's offsets are relative to the IP header for IPv4, and to the payload for IPv6.
 pub(crate) fn over_ip(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let (to_payload, source_end) = match ipv6 {
         true => (step(code::LOAD_X_CONSTANT, 0), 20),
@@ -100,7 +101,7 @@ pub(crate) fn over_ip(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
         to_payload,
         step(code::LOAD_WORD_AT_X, 0),
         jump(code::JUMP_EQUAL, 0, 0, 1),
-        // Session ID 0: the Control Connection ID of the message behind it.
+        // Session ID 0 marks a control message, so load its Control Connection ID.
         step(code::LOAD_WORD_AT_X, 8),
         step(code::SHIFT_RIGHT, 16),
     ];
@@ -162,8 +163,8 @@ mod tests {
     use super::*;
     use holdfast_protocol::TunnelId;
 
-    /// What the kernel does with the instructions that the program uses. `network` is the packet from its IP header,
-    /// `payload` the UDP payload.
+    /// Interprets the classic BPF instructions that the program uses. `network` is the packet from its IP
+    /// header on, and `payload` is the UDP payload.
     fn run(program: &[sock_filter], network: &[u8], payload: &[u8]) -> u32 {
         let load = |at: u32, size: usize| -> Option<u32> {
             let signed = at as i32;

@@ -5,14 +5,14 @@
 
 use std::fs;
 
-/// Variables that one of these sets: systemd, Kubernetes, or an operator who knows better.
+/// Environment variables that indicate a supervisor. They are set by systemd, Kubernetes or the operator.
 const VARIABLES: [&str; 4] = [
     "INVOCATION_ID",
     "NOTIFY_SOCKET",
     "KUBERNETES_SERVICE_HOST",
     "HOLDFAST_SUPERVISED",
 ];
-/// Programs that start their children again, and those that stand for a container's first process.
+/// Process names of supervisors that restart their children, and of container init processes.
 const SUPERVISORS: [&str; 14] = [
     "runsv",
     "s6-supervise",
@@ -29,10 +29,10 @@ const SUPERVISORS: [&str; 14] = [
     "conmon",
     "containerd-shim",
 ];
-/// Ancestors that are looked at: our parent process, and whoever started that.
+/// Number of processes to inspect: this process, its parent and its grandparent.
 const DEPTH: usize = 3;
 
-/// See the module.
+/// Returns whether a supervisor will restart this process when it exits.
 pub fn is_supervised() -> bool {
     judge(|name| std::env::var_os(name).is_some(), &ancestors())
 }
@@ -45,7 +45,7 @@ fn judge(has_variable: impl Fn(&str) -> bool, ancestors: &[(u32, String)]) -> bo
             .any(|one| is_container(one) || SUPERVISORS.contains(&one.1.as_str()))
 }
 
-/// This process and those above it, nearest first, by number and name.
+/// Returns the PID and name of this process and its ancestors, nearest first.
 fn ancestors() -> Vec<(u32, String)> {
     let mut found = Vec::new();
     let mut pid = std::process::id();
@@ -62,7 +62,8 @@ fn ancestors() -> Vec<(u32, String)> {
     found
 }
 
-/// Name and parent of "17 (name) S 1 ...". The name may hold anything, also parentheses.
+/// Parses the name and parent PID from a stat line such as "17 (name) S 1 ...". The name may contain any
+/// character, including parentheses.
 fn read_stat(stat: &str) -> Option<(String, u32)> {
     let (head, tail) = stat.rsplit_once(')')?;
     let (_, name) = head.split_once('(')?;

@@ -10,34 +10,35 @@ use tokio::sync::{Notify, mpsc};
 
 use super::clock;
 
-/// Packets that a shard copies in one second at most; more are counted as missed.
+/// Maximum packets that a shard copies per second. The excess is counted as missed.
 pub(super) const TAPPED_PER_SECOND: u32 = 2_000;
-/// Copies that may wait to be told; more are counted as missed.
+/// Maximum copies queued for the trace reader. The excess is counted as missed.
 const CAPACITY: usize = 8_192;
 
-/// One of them.
+/// A copy of a traced subscriber's packet.
 #[derive(Debug)]
 pub struct Tapped {
-    /// Microseconds since 1970.
+    /// Capture time in microseconds since 1970.
     pub at_us: u64,
-    /// Whose it is.
+    /// The packet's session.
     pub session: SessionIds,
-    /// From the subscriber; otherwise for him.
+    /// True for an upstream packet, false for a downstream packet.
     pub came: bool,
     /// The IP packet.
     pub packet: Vec<u8>,
 }
 
-/// What packet threads and whoever traces share. While nobody does, a packet costs a look at a flag.
+/// Capture state shared by the packet threads and the trace reader. While no trace is active, the cost per
+/// packet is one flag check.
 #[derive(Debug)]
 pub struct Tap {
     is_open: AtomicBool,
-    /// In order.
+    /// The traced sessions, sorted for binary search.
     sessions: ArcSwap<Vec<SessionIds>>,
     copies: mpsc::Sender<Tapped>,
     told: Mutex<Option<mpsc::Receiver<Tapped>>>,
     missed: AtomicU64,
-    /// Somebody's packets are wanted, whether he is there or not.
+    /// Whether a trace requests packets, even if no session matches it at the moment.
     is_wanted: AtomicBool,
     changed: Notify,
 }
@@ -58,7 +59,7 @@ impl Default for Tap {
 }
 
 impl Tap {
-    /// From now on these sessions' packets are copied, and no others'. `None`: nobody wants any.
+    /// Replaces the set of sessions whose packets are copied. `None` means that no trace requests packets.
     pub fn choose(&self, sessions: Option<Vec<SessionIds>>) {
         self.is_wanted.store(sessions.is_some(), Relaxed);
         let mut sessions = sessions.unwrap_or_default();
@@ -68,29 +69,29 @@ impl Tap {
         self.is_open.store(is_open, Relaxed);
     }
 
-    /// Another session is there, or one has changed: it may be one to choose.
+    /// Signals that a session was added or changed, and may now match a trace.
     pub fn note_change(&self) {
         if self.is_wanted.load(Relaxed) {
             self.changed.notify_one();
         }
     }
 
-    /// Waits for that.
+    /// Waits for a signal from [`Self::note_change`].
     pub async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// The copies; to be taken once.
+    /// Takes the receiver for the copied packets. Later calls return `None`.
     pub fn copies(&self) -> Option<mpsc::Receiver<Tapped>> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Packets since the last question that were not copied, though they should have been.
+    /// Returns and resets the number of traced packets that could not be copied.
     pub fn take_missed(&self) -> u64 {
         self.missed.swap(0, Relaxed)
     }
 
-    /// Whose packets are copied.
+    /// Returns the sessions whose packets are copied.
     pub(super) fn chosen(&self) -> Arc<Vec<SessionIds>> {
         self.sessions.load_full()
     }
@@ -107,7 +108,7 @@ impl Tap {
         self.missed.fetch_add(1, Relaxed);
     }
 
-    /// Never waits.
+    /// Queues a copy for the trace reader without blocking.
     pub(super) fn copy(&self, session: SessionIds, came: bool, packet: Vec<u8>) {
         let copy = Tapped {
             at_us: clock::unix().as_micros() as u64,

@@ -24,19 +24,19 @@ pub(crate) use batch::{FRAMES, Reader, Writer};
 const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
 const PACKET_VNET_HDR: libc::c_int = 15;
 
-/// What the packet threads share with whoever watches the trunks.
+/// Trunk state shared by the packet threads and the trunk monitor.
 #[derive(Debug)]
 pub struct Trunks {
     usable: ArcSwap<Vec<Trunk>>,
-    /// Milliseconds since boot.
+    /// End of the ownership lease, in milliseconds since boot.
     lease_until_ms: AtomicU64,
     /// How often a pseudowire has been detached. It is counted before the packet threads get the update.
     detaches: AtomicU64,
-    /// Frames that have left in IP fragments, because the path to the peer is too small.
+    /// Frames sent in IP fragments because they exceeded the path MTU to the peer.
     pub fragmented: AtomicU64,
     /// Frames whose source address was not learned, because of `max_addresses`.
     pub unlearned: AtomicU64,
-    /// Frames that have announced a host to the switch.
+    /// Frames sent to announce a host's MAC address to the switch.
     pub announced: AtomicU64,
 }
 
@@ -45,9 +45,9 @@ pub struct Trunks {
 pub struct Trunk {
     /// The name of the interface.
     pub name: Arc<str>,
-    /// Its sockets.
+    /// The trunk's packet sockets.
     pub sockets: Arc<TrunkSockets>,
-    /// The VLANs that the host uses itself, in order.
+    /// The VLANs that the host uses itself, sorted. Pseudowires cannot use them.
     pub refused: Vec<Vlan>,
 }
 
@@ -56,7 +56,7 @@ pub struct Trunk {
 pub struct TrunkSockets {
     /// The index of the interface.
     pub interface: u32,
-    /// Whether they take the whole port instead of its tagged frames.
+    /// Whether the sockets receive all frames of the port rather than only VLAN-tagged frames.
     pub is_whole: bool,
     by_shard: Vec<Socket>,
 }
@@ -75,12 +75,13 @@ impl Default for Trunks {
 }
 
 impl Trunks {
-    /// The packet threads use these from their next round on.
+    /// Replaces the usable trunks. The packet threads apply the change in their next loop iteration.
     pub(crate) fn set(&self, usable: Vec<Trunk>) {
         self.usable.store(Arc::new(usable));
     }
 
-    /// No frame is read or written after this time since boot. A thread that sees it also sees all earlier table updates.
+    /// Sets the end of the ownership lease as time since boot. No frame is read or written after it. A thread
+    /// that sees the new value also sees all earlier table updates.
     pub fn set_lease(&self, until: Duration) {
         self.lease_until_ms
             .store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Release);
@@ -98,7 +99,7 @@ impl Trunks {
         self.detaches.load(Acquire)
     }
 
-    /// The current trunks, unless they are `known`.
+    /// Returns the current trunks if they differ from `known`.
     pub(crate) fn changed(&self, known: &Arc<Vec<Trunk>>) -> Option<Arc<Vec<Trunk>>> {
         let current = self.usable.load();
         (!Arc::ptr_eq(&current, known)).then(|| Arc::clone(&current))
@@ -163,10 +164,11 @@ fn open(interface: u32, filter: Vec<libc::sock_filter>) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// The address with which a packet socket takes all frames of an interface.
+/// Returns the address that binds a packet socket to all frames of an interface.
 pub fn link_address(interface: u32) -> SockAddr {
     let mut storage = SockAddrStorage::zeroed();
-    // SAFETY: the storage holds any socket address, zero is a value of this one, and the length is that of the family.
+    // SAFETY: the storage is large enough for any socket address, a zeroed `sockaddr_ll` is valid, and the
+    // length matches the family.
     unsafe {
         let address = storage.view_as::<libc::sockaddr_ll>();
         address.sll_family = libc::AF_PACKET as u16;

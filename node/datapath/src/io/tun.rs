@@ -30,32 +30,33 @@ pub(crate) use ring::{LEAST_WRITES, WriteRing, Written};
 
 const CLONE_DEVICE: &str = "/dev/net/tun";
 
-/// Bounds of the device's MTU, octets: what RFC 791 §3.2 asks for, and what a packet buffer holds.
+/// Valid MTUs of the device in bytes, from the minimum in RFC 791 §3.2 to the limit of a packet buffer.
 pub const MTU_RANGE: std::ops::RangeInclusive<u16> = 68..=9000;
 
-/// Below that of the routes that BIRD keeps in the same table for when the device is gone (32); zero is taken for 1024.
+/// Must be below 32, the metric of the fallback routes that BIRD keeps in the same table for when the device
+/// is gone. The kernel would treat 0 as 1024.
 const IPV6_METRIC: u32 = 1;
 
-/// What the device is to look like.
+/// Settings of the TUN device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TunConfig {
-    /// Its name, at most 15 octets.
+    /// Interface name, at most 15 bytes.
     pub name: String,
     /// The node's own address in all sessions.
     pub address: Ipv4Addr,
-    /// Octets, within [`MTU_RANGE`]; not less than any session's.
+    /// MTU in bytes. It must be within [`MTU_RANGE`], and at least the MTU of every session.
     pub mtu: u16,
-    /// What the kernel routes to the subscribers.
+    /// IPv4 subscriber prefixes to route to the device.
     pub routes: Vec<Ipv4Net>,
-    /// The same of IPv6.
+    /// IPv6 subscriber prefixes to route to the device.
     pub routes6: Vec<Ipv6Net>,
-    /// Further addresses, /32 or /128 each: those that LACs dial.
+    /// The anycast addresses that LACs connect to. Each is added to the device as a /32 or /128.
     pub anycast: Vec<IpAddr>,
-    /// Whether the kernel is asked for large packets that stand for many; without, each packet comes and goes by itself.
+    /// Whether to request segmentation offloads. Without them, every packet is read and written individually.
     pub offload: bool,
 }
 
-/// Why there is no TUN device.
+/// Why the TUN device could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TunError {
     /// The kernel or the container has no TUN driver.
@@ -64,55 +65,55 @@ pub enum TunError {
          container"
     )]
     NoDevice,
-    /// The process may not even open it.
+    /// The process may not open /dev/net/tun.
     #[error(
         "cannot open {CLONE_DEVICE}: {0}; check its permissions (usually mode 0666), or pass the device to \
          the container"
     )]
     NoAccess(io::Error),
-    /// The process may not make one.
+    /// The process may not create a TUN device.
     #[error("cannot create TUN device {name}: CAP_NET_ADMIN is needed")]
     NotPermitted {
-        /// Which.
+        /// Device name.
         name: String,
     },
     /// The name is taken.
     #[error("TUN device {name} is in use by another process (is another holdfast running?)")]
     Busy {
-        /// Which.
+        /// Device name.
         name: String,
     },
-    /// The configuration cannot be carried out.
+    /// The settings are invalid.
     #[error("TUN device {name}: {what}")]
     Config {
-        /// Which.
+        /// Device name.
         name: String,
-        /// What is wrong.
+        /// Description of the problem.
         what: &'static str,
     },
-    /// A route to the subscribers was refused.
+    /// The kernel rejected a subscriber route.
     #[error("TUN device {name}: route {route}: {source}")]
     Route {
-        /// Which device.
+        /// Device name.
         name: String,
-        /// Which route.
+        /// Destination of the route.
         route: IpNet,
-        /// What the kernel said.
+        /// The kernel's error.
         source: io::Error,
     },
-    /// Anything else.
+    /// Any other I/O error.
     #[error("TUN device {name}: {step}: {source}")]
     Io {
-        /// Which device.
+        /// Device name.
         name: String,
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// What the kernel said.
+        /// The kernel's error.
         source: io::Error,
     },
 }
 
-/// The open device.
+/// An open TUN device with its queues.
 #[derive(Debug)]
 pub struct Tun {
     queues: Vec<TunQueue>,
@@ -120,16 +121,16 @@ pub struct Tun {
     accepted: Accepted,
 }
 
-/// A device that the process before has left, with the same name, addresses and offload.
+/// A TUN device inherited from the previous process, with the same name, addresses and offload setting.
 #[derive(Debug)]
 pub struct LeftTun {
-    /// Its [`Tun::descriptor`].
+    /// The device's [`Tun::descriptor`].
     pub queue: File,
-    /// The routes that it was given.
+    /// The routes that the previous process added.
     pub routes: Vec<IpNet>,
 }
 
-/// The device as an interface of the host. It does not keep the device alive.
+/// Handle for configuring the TUN device's network interface. It does not keep the device alive.
 #[derive(Clone, Debug)]
 pub struct TunLink {
     config: TunConfig,
@@ -138,18 +139,19 @@ pub struct TunLink {
 }
 
 impl Tun {
-    /// Makes the device with `queues` queues, gives it its address, MTU and routes, and sets the link up.
+    /// Creates the device with `queues` queues, sets its address, MTU and routes, and sets the link up.
     ///
     /// # Errors
-    /// The first that went wrong; the device is gone again then.
+    /// Returns the first error, and removes the device again.
     pub fn open(config: &TunConfig, queues: usize) -> Result<Self, TunError> {
         Self::make(config, queues, None)
     }
 
-    /// The same of a device that is there. Routes that stay are never missing.
+    /// Like [`Self::open`], but reuses an inherited device. Routes that are still configured stay installed
+    /// throughout.
     ///
     /// # Errors
-    /// The first that went wrong.
+    /// Returns the first error.
     pub fn adopt(config: &TunConfig, queues: usize, left: LeftTun) -> Result<Self, TunError> {
         let tun = Self::make(config, queues, Some(left.queue.into()))?;
         let stays = |to: &IpNet| match to {
@@ -199,43 +201,45 @@ impl Tun {
         })
     }
 
-    /// Which sources of the host's own the kernel takes from the device.
+    /// Returns the local source addresses that the kernel accepts from the device.
     pub(crate) fn accepted(&self) -> Accepted {
         self.accepted
     }
 
-    /// The device as an interface.
+    /// Returns the handle for configuring the interface.
     pub fn link(&self) -> &TunLink {
         &self.link
     }
 
-    /// Its first queue: whoever has it keeps the device there.
+    /// Returns the first queue. The device exists as long as any process holds this descriptor.
     pub fn descriptor(&self) -> BorrowedFd<'_> {
         self.queues[0].as_fd()
     }
 
-    /// The descriptors of a device without offload: a packet a read, a packet a write.
+    /// Returns the raw queue descriptors of a device without offloads. Each read or write transfers one
+    /// packet.
     pub fn into_descriptors(self) -> Vec<OwnedFd> {
         self.queues.into_iter().map(TunQueue::into_descriptor).collect()
     }
 
-    /// One queue a shard.
+    /// Returns the queues, one per shard.
     pub(crate) fn into_queues(self) -> Vec<TunQueue> {
         self.queues
     }
 }
 
 impl TunLink {
-    /// The kernel's number of the interface, which it keeps as long as it lives.
+    /// Returns the interface index, which is constant for the lifetime of the device.
     pub fn index(&self) -> u32 {
         self.index
     }
 
-    /// The routes through it that the process before has left in a table, each with its metric. The kernel goes through all that it has for
-    /// that, a full BGP table too, so it is not asked about a new device.
+    /// Returns the routes through the device that the previous process left in `table`, with their metrics.
+    /// The query makes the kernel scan all routes, possibly a full BGP table, so it is skipped for a new
+    /// device.
     ///
     /// # Errors
-    /// The kernel did not answer.
+    /// The netlink request failed or timed out.
     pub fn left_routes(&self, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         match self.is_adopted {
             true => Netlink::open()?.our_routes(self.index, table),
@@ -243,15 +247,16 @@ impl TunLink {
         }
     }
 
-    /// Sets the interface up again after someone has set it down, which takes away its routes and IPv6 addresses.
+    /// Reconfigures the interface after it was set down, which removes its routes and IPv6 addresses.
     ///
     /// # Errors
-    /// The first that went wrong; to be tried again then.
+    /// Returns the first error. The caller should retry.
     pub fn restore(&self) -> Result<(), TunError> {
         self.configure(true)
     }
 
-    /// Gives the interface its addresses, MTU and routes, and sets it up. With `again`, a route that is there is our own.
+    /// Sets the interface's addresses, MTU and routes, and sets it up. With `again`, an existing route is
+    /// assumed to be Holdfast's and is not an error.
     fn configure(&self, again: bool) -> Result<(), TunError> {
         let config = &self.config;
         let fail = |step| {
@@ -285,7 +290,7 @@ impl TunLink {
         self.add_routes6()
     }
 
-    /// One that is there is left as it is.
+    /// Adds the IPv6 routes. An existing route is not an error.
     fn add_routes6(&self) -> Result<(), TunError> {
         let mut routes = self.config.routes6.iter();
         routes.try_for_each(|to| self.change_route((*to).into(), Netlink::add_route))
@@ -331,8 +336,8 @@ pub fn is_queue_of(queue: &File, name: &str) -> bool {
     asked.is_ok() && found.ifr_name == request(name).ifr_name
 }
 
-/// The first queue, unless it is given, makes the device. It must not exist yet: a second daemon would else get queues of the first one's
-/// device, in silence.
+/// Opens all queues. Unless `first` is given, the first queue creates the device, and fails if it exists. A
+/// second daemon would otherwise silently attach to the first daemon's device.
 fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Vec<TunQueue>, TunError> {
     let mut header = config.offload;
     let mut first = first.map_or_else(|| attach(config, header, true), Ok);
@@ -360,7 +365,7 @@ fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Res
     Ok(descriptors.into_iter().map(queue).collect())
 }
 
-/// Opens a queue, with a header before each packet if `header`.
+/// Opens a queue. With `header`, each packet is preceded by a virtio-net header.
 fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunError> {
     let name = config.name.clone();
     let device: File = OpenOptions::new()
@@ -396,14 +401,14 @@ fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunE
     Ok(device.into())
 }
 
-/// The socket by which a device is configured.
+/// A socket for the ioctl(2) calls that configure an interface.
 struct Control<'a> {
     socket: Socket,
     name: &'a str,
 }
 
 impl Control<'_> {
-    /// A point-to-point device takes the address as a /32.
+    /// Sets the address, which becomes a /32 on a point-to-point device.
     fn set_address(&self, address: Ipv4Addr) -> io::Result<()> {
         let mut request = request(self.name);
         request.ifr_ifru.ifru_addr = socket_address(address);
@@ -427,7 +432,7 @@ impl Control<'_> {
 
     fn add_route(&self, route: Ipv4Net) -> io::Result<()> {
         let mut name: [c_char; libc::IFNAMSIZ] = request(self.name).ifr_name;
-        // SAFETY: rtentry is plain data for which zero is a value.
+        // SAFETY: rtentry is a plain C struct for which all zeros is valid.
         let mut entry: libc::rtentry = unsafe { std::mem::zeroed() };
         entry.rt_dst = socket_address(route.network());
         entry.rt_genmask = socket_address(route.netmask());
@@ -460,9 +465,9 @@ pub(super) unsafe fn ioctl<T>(fd: RawFd, number: libc::c_ulong, argument: &mut T
     }
 }
 
-/// A request about the device `name`, which is short enough ([`Tun::open`]).
+/// Builds an `ifreq` for the interface `name`, whose length must have been checked (see [`Tun::open`]).
 pub(super) fn request(name: &str) -> ifreq {
-    // SAFETY: ifreq is plain data for which zero is a value.
+    // SAFETY: ifreq is a plain C struct for which all zeros is valid.
     let mut request: ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(name.bytes()) {
         *to = from as c_char;
@@ -479,7 +484,7 @@ fn socket_address(address: Ipv4Addr) -> libc::sockaddr {
         },
         sin_zero: [0; 8],
     };
-    // SAFETY: both are the 16 octets that a socket address of family AF_INET has.
+    // SAFETY: both types represent the same 16 bytes of an AF_INET socket address.
     unsafe { std::mem::transmute::<libc::sockaddr_in, libc::sockaddr>(internet) }
 }
 

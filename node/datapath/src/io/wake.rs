@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-/// Shared by a packet thread and those who send to it.
+/// Wake-up signal shared by a packet thread and the senders to its mailbox.
 #[derive(Debug)]
 pub(crate) struct Wake {
     pending: AtomicBool,
@@ -21,7 +21,7 @@ impl Wake {
         })
     }
 
-    /// Call after the message is in its channel.
+    /// Wakes the thread. Call this after putting the message into its channel.
     pub(crate) fn notify(&self) {
         if !self.pending.swap(true, Ordering::AcqRel) {
             // An error could only mean that the counter is full, and then the thread is awake.
@@ -29,8 +29,9 @@ impl Wake {
         }
     }
 
-    /// Call before the channels are emptied. The event goes first: the other way round a notification between the two
-    /// would be swallowed and none follow it.
+    /// Resets the signal. Call this before draining the channels. The eventfd must be read before the flag is
+    /// cleared. In the opposite order, a notification between the two steps would be lost and would suppress
+    /// all later ones.
     pub(crate) fn clear(&self) {
         let _ = self.event.read();
         self.pending.swap(false, Ordering::AcqRel);

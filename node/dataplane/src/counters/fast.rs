@@ -1,4 +1,4 @@
-//! What the fast path has counted for one session.
+//! Per-session counters of the XDP fast path.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 
@@ -10,9 +10,9 @@ use crate::ledger::{self, Counts};
 pub struct FastSlot {
     /// The fields before the counters.
     pub way: [AtomicU8; 32],
-    /// Packets and octets, written by the kernel alone.
+    /// Packet and byte counters. Only the kernel writes them.
     pub counted: [AtomicU64; 2],
-    /// Of the session's rate: [`crate::rate::Bucket`].
+    /// Token bucket state of the session's rate limit; see [`crate::rate::Bucket`].
     pub until: AtomicU64,
     limit: AtomicU64,
 }
@@ -35,23 +35,25 @@ impl FastSlot {
     }
 }
 
-/// Where the fast path counts for one session.
+/// The XDP map slots that hold the counters of one session.
 #[derive(Clone, Copy, Debug)]
 pub struct FastSlots {
-    /// From the subscriber, and to the subscriber.
+    /// The upstream slot, then the downstream slot.
     pub directions: &'static [FastSlot; 2],
-    /// Packets that were dropped at the rate limit, in the same order. The fast path leaves all other drops to the slow path.
+    /// Packets dropped by the rate limit, upstream then downstream. The fast path leaves all other drops to
+    /// the slow path.
     pub policed: &'static [AtomicU64; 2],
 }
 
-/// Packets and bytes, and the packets that were dropped at the rate limit.
+/// Packet and byte counts, and the number of packets dropped by the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counted {
     pub(super) counts: Counts,
     pub(super) policed: [u64; 2],
 }
 
-/// A session that changes gets new slots. Most never do once they have traffic, and so need no allocation.
+/// The current and the replaced XDP slots of a session. A session gets new slots whenever it changes. Most
+/// sessions never change once they carry traffic, so `earlier` needs no allocation.
 #[derive(Debug, Default)]
 pub(super) struct Fast {
     pub(super) current: Option<FastSlots>,
@@ -60,7 +62,7 @@ pub(super) struct Fast {
 
 #[derive(Debug, Default)]
 struct Earlier {
-    /// Replaced slots, in which packets that are under way may still be counted.
+    /// Replaced slots in which in-flight packets may still be counted.
     retiring: Vec<FastSlots>,
     ended: Counted,
 }
@@ -92,7 +94,8 @@ impl Fast {
         }
     }
 
-    /// Returns the sum over all slots that have ended, or `None` if these slots are not the session's.
+    /// Releases `slots` and returns the sum over all released slots, or `None` if `slots` do not belong to
+    /// this session.
     pub(super) fn end(&mut self, slots: FastSlots) -> Option<Counts> {
         let is_meant = |known: &mut FastSlots| std::ptr::eq(known.policed, slots.policed);
         if self.current.take_if(is_meant).is_none() {
@@ -134,7 +137,7 @@ mod tests {
             all.into_iter().for_each(|slots| fast.begin(slots));
             let sums = order.map(|at| {
                 let sum = fast.end(all[at]);
-                // The slots now count for another session.
+                // Simulate reuse of the slots by another session.
                 all[at].directions[1].counted[0].store(1_000, Relaxed);
                 assert_eq!((fast.end(all[at]), fast.counted()), (None, expected));
                 sum

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::add;
 use crate::drop_reason::DropReason;
 
-/// What one shard counts. Only that shard's thread may call the `count_` methods.
+/// The counters of one shard. Only that shard's thread may call the `count_` methods.
 #[derive(Debug)]
 pub struct ShardCounters {
     received: AtomicU64,
@@ -58,28 +58,28 @@ impl Default for ShardCounters {
     }
 }
 
-/// Totals of one shard since the process began.
+/// Totals of one shard since the process started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardTotals {
     /// Datagrams read from this shard's sockets.
     pub received: u64,
-    /// Datagrams that the kernel took.
+    /// Datagrams that the kernel accepted for sending.
     pub sent: u64,
-    /// IP packets from subscribers passed on.
+    /// IP packets forwarded from subscribers.
     pub uplink: u64,
-    /// IP packets to subscribers encapsulated (a fragment counts as one).
+    /// IP packets encapsulated for subscribers. Each fragment is counted.
     pub downlink: u64,
-    /// Control messages passed to the control side.
+    /// Control messages passed to the control plane.
     pub control: u64,
-    /// PPP frames passed to the control side.
+    /// PPP frames passed to the control plane.
     pub ppp: u64,
-    /// Datagrams of other shards' tunnels handed to them.
+    /// Datagrams passed to another shard because that shard handles their tunnel.
     pub handed_over: u64,
     /// Datagrams that other shards handed to this one.
     pub taken_over: u64,
     /// Packets of anchored sessions passed to the node or the shard that handles them.
     pub passed_on: u64,
-    /// Those of them that went over a TLS connection instead of UDP.
+    /// The subset of `passed_on` that was sent over a TLS connection instead of UDP.
     pub passed_by_stream: u64,
     /// Packets of anchored sessions that other nodes or shards passed to this one.
     pub passed_in: u64,
@@ -89,23 +89,23 @@ pub struct ShardTotals {
     pub ecn_marks: u64,
     /// Probes sent; see [`crate::probe`].
     pub probes: u64,
-    /// The time that probes and their replies have taken.
+    /// Time spent on sending probes and processing their replies.
     pub probing: Duration,
-    /// ICMP errors sent: too big, unreachable, foreign source.
+    /// ICMP errors sent: packet too big, destination unreachable or invalid source address.
     pub icmp_errors: u64,
-    /// The same that were not sent, because there had been too many in that second.
+    /// ICMP errors suppressed by the per-second rate limit.
     pub icmp_errors_withheld: u64,
-    /// Times that the packet thread did not run for more than 200 ms and threw away what had waited.
+    /// Number of times that the packet thread stalled for more than 200 ms and discarded its backlog.
     pub stalls: u64,
-    /// Times that the kernel did not do something for many packets at once: an offload or io_uring that it lacks, counted
-    /// by each shard at the start, and a burst that had to be sent datagram by datagram.
+    /// Fallbacks from batched to per-packet I/O. Each shard counts one at start-up if the kernel lacks an
+    /// offload or io_uring, and one for each burst that it had to send as single datagrams.
     pub fallbacks: u64,
-    /// Drops by `DropReason as usize`.
+    /// Drop counts, indexed by `DropReason as usize`.
     pub drops: Vec<u64>,
 }
 
 impl ShardTotals {
-    /// How many packets were dropped for `reason`.
+    /// Returns the number of packets dropped for `reason`.
     pub fn dropped(&self, reason: DropReason) -> u64 {
         self.drops.get(reason as usize).copied().unwrap_or(0)
     }
@@ -121,7 +121,7 @@ impl ShardCounters {
     pub fn count_uplink(&self, packets: u64) {
         add(&self.uplink, packets);
     }
-    /// Packets that the TUN took, and those that it refused.
+    /// Counts the packets that the TUN device accepted and rejected.
     pub fn count_to_tun(&self, taken: u64, refused: u64) {
         self.count_uplink(taken);
         self.count_drops(DropReason::TunRefused, refused);
@@ -181,7 +181,7 @@ impl ShardCounters {
         add(&self.drops[reason as usize], packets);
     }
 
-    /// The totals now. Any thread may ask.
+    /// Returns the current totals. Can be called from any thread.
     pub fn totals(&self) -> ShardTotals {
         ShardTotals {
             received: self.received.load(Relaxed),

@@ -12,40 +12,42 @@ use super::{CircuitEntry, Vlan};
 use crate::routes::AssignedMap;
 use crate::{DropReason, header};
 
-/// The slots of a trunk: one for each VLAN ID, and slot 0 for the whole port.
+/// Number of slots per trunk: one for each VLAN ID, and slot 0 for the whole port.
 const SLOTS: usize = 4_096;
 
-/// A request for sequence numbers that has not been granted is repeated after this long.
+/// Interval at which an unanswered request for sequence numbers is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 type Slots = Box<[Option<SessionIds>]>;
 
-/// How the data messages of a static pseudowire are recognised. Its Session ID is the operator's choice, and so names no tunnel.
+/// The lookup key for data messages of a static pseudowire. The operator chooses its Session ID, so the ID
+/// does not encode a tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StaticKey {
-    /// By the peer and the Session ID (V-48).
+    /// The peer's address and the Session ID (V-48).
     Id(SocketAddr, u32),
-    /// By the addresses of the peer and of this side (RFC 8159).
+    /// The peer's address and the local address (RFC 8159).
     Keyed(IpAddr, IpAddr),
 }
 
-/// One pseudowire.
+/// The forwarding state of one Ethernet pseudowire.
 #[derive(Debug)]
 pub struct Circuit {
-    /// Its settings.
+    /// The pseudowire's settings.
     pub entry: CircuitEntry,
-    /// If this node may use the trunk for it: the value of [`Circuits::attached`] from then on.
+    /// The value of [`Circuits::attached`] when the pseudowire was attached, or `None` if this node may not
+    /// use the trunk for it.
     attached: Option<u64>,
-    /// The second in which broadcasts are counted, and their counts to and from the trunk.
+    /// The current one-second window, and the number of broadcasts to and from the trunk in that window.
     broadcasts: (u64, [u32; 2]),
     asked: Duration,
 }
 
-/// See the module.
+/// All Ethernet pseudowires of a shard, indexed by session, by static key and by VLAN.
 #[derive(Debug, Default)]
 pub struct Circuits {
     by_session: AssignedMap<u32, Circuit>,
-    /// A key has several sessions only until the spare ones are closed.
+    /// Static pseudowires by key. A key has several sessions only until the duplicates are closed.
     fixed: HashMap<StaticKey, Vec<SessionIds>>,
     /// The attached pseudowires of each trunk. A node has few trunks.
     trunks: Vec<(Arc<str>, Slots)>,
@@ -53,7 +55,7 @@ pub struct Circuits {
 }
 
 impl Circuit {
-    /// One that is not attached.
+    /// Creates a pseudowire that is not attached yet.
     pub fn new(entry: CircuitEntry) -> Self {
         Self {
             entry,
@@ -63,21 +65,21 @@ impl Circuit {
         }
     }
 
-    /// Whether this node may use the trunk for it, as long as it has a lease.
+    /// Returns whether this node may use the trunk for the pseudowire, provided that it holds a lease.
     pub fn is_attached(&self) -> bool {
         self.attached.is_some()
     }
 
-    /// Whether it was attached when [`Circuits::attached`] had this value.
+    /// Returns whether the pseudowire was already attached when [`Circuits::attached`] returned `attached`.
     pub fn was_attached(&self, attached: u64) -> bool {
         self.attached.is_some_and(|since| since <= attached)
     }
 
-    /// Writes a frame from the peer to `out` as it must appear on the trunk, and returns its length. The frame cannot choose
-    /// its VLAN (V-44).
+    /// Writes a frame from the peer to `out` as it must appear on the trunk, and returns its length. Tags in
+    /// the frame cannot select another VLAN (V-44).
     ///
     /// # Errors
-    /// The reason to drop it.
+    /// The reason to drop the frame.
     pub fn to_trunk(&mut self, now: Duration, frame: &[u8], out: &mut [u8]) -> Result<usize, DropReason> {
         self.admit(now, frame, 0)?;
         let (tag, rest) = match self.entry.attachment.vlan {
@@ -89,16 +91,17 @@ impl Circuit {
             Some(vlan) => (Some(Tag::of(vlan, None)), ADDRESSES),
         };
         let length = frame::retag(frame, rest..frame.len(), tag, out).ok_or(DropReason::TooBig)?;
-        // The switch may remove the tag, and the frame must still be long enough then.
+        // The frame must still have the minimum size if the switch removes the tag.
         let padded = length.max(PADDED + tag.map_or(0, |_| TAG));
         out[length..padded].fill(0);
         Ok(padded)
     }
 
-    /// Judges a frame from the trunk, which had the outer tag `tag`. Returns the tag with which it goes to the peer.
+    /// Checks a frame that arrived on the trunk with the outer tag `tag`. Returns the tag to send to the
+    /// peer, if any.
     ///
     /// # Errors
-    /// The reason to drop it.
+    /// The reason to drop the frame.
     pub fn to_peer(
         &mut self,
         now: Duration,
@@ -150,17 +153,17 @@ impl Circuits {
         self.by_session.get(&v3::session_id(ids))
     }
 
-    /// As [`Self::get`].
+    /// Mutable variant of [`Self::get`].
     pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut Circuit> {
         self.by_session.get_mut(&v3::session_id(ids))
     }
 
-    /// How often a pseudowire has been attached.
+    /// Returns a counter that increases each time a pseudowire is attached.
     pub fn attached(&self) -> u64 {
         self.attached
     }
 
-    /// The attached pseudowire that takes a frame with this outer tag.
+    /// Returns the attached pseudowire that receives frames with this outer tag.
     pub fn on_trunk(&self, trunk: &str, tag: Option<Tag>) -> Option<SessionIds> {
         let (_, slots) = self.trunks.iter().find(|(name, _)| **name == *trunk)?;
         slots[0].or(slots[slot(tag.and_then(Tag::vlan))])
@@ -176,7 +179,7 @@ impl Circuits {
     pub fn find_static(&self, from: SocketAddr, to: IpAddr, datagram: &[u8]) -> Option<SessionIds> {
         let transport = header::transport(&from);
         let id = transport.session_id(datagram)?;
-        // The flow label and the scope are no part of a peer's identity.
+        // The IPv6 flow label and scope ID are not part of the peer's identity.
         let by_id = self
             .fixed
             .get(&StaticKey::Id(SocketAddr::new(from.ip(), from.port()), id));
@@ -202,7 +205,7 @@ impl Circuits {
         }
     }
 
-    /// A session keeps its attachment for as long as it exists.
+    /// Attaches a pseudowire to its trunk, or detaches it. A session's trunk and VLAN never change.
     pub(crate) fn attach(&mut self, ids: SessionIds, is_attached: bool) {
         let Some(circuit) = self.by_session.get_mut(&v3::session_id(ids)) else {
             return;

@@ -7,46 +7,46 @@ use crate::DropReason;
 use crate::offload::split::{Split, finish_checksum};
 use crate::offload::vnet::{Kind, VnetHeader};
 
-/// Bytes of both addresses.
+/// Combined length of the destination and source MAC addresses.
 pub const ADDRESSES: usize = 12;
-/// Bytes of an untagged header.
+/// Length of an untagged header.
 pub const HEADER: usize = ADDRESSES + 2;
-/// Bytes of a tag.
+/// Length of a VLAN tag.
 pub const TAG: usize = 4;
-/// A shorter frame is padded (V-02).
+/// Minimum frame length. Shorter frames are padded (V-02).
 pub const PADDED: usize = 60;
 
 const CUSTOMER_TAG: [u8; 2] = [0x81, 0x00];
 const SERVICE_TAG: [u8; 2] = [0x88, 0xa8];
 const VLAN_BITS: u16 = 0x0fff;
 
-/// A tag as it is in a frame: its protocol, the priority and the VLAN ID.
+/// A VLAN tag in wire format: TPID, priority and VLAN ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag(pub [u8; TAG]);
 
-/// A frame from a trunk, as a packet socket delivers it: without its outer tag, with an unfinished checksum, or merged with
-/// others of its flow.
+/// A frame from a trunk as a packet socket delivers it. The outer tag is stripped, the checksum may be
+/// partial, and several frames of a flow may be merged (GRO).
 #[derive(Debug)]
 pub struct Received<'a> {
     bytes: &'a [u8],
-    /// Where the IP packet begins, and how to cut it.
+    /// For a merged frame: the offset of the IP packet, and how to segment it.
     split: Option<(usize, Split)>,
 }
 
 impl Tag {
-    /// The tag of a VLAN, with the priority of `like`.
+    /// Builds the tag for `vlan`, copying the priority from `like`.
     pub fn of(vlan: Vlan, like: Option<Self>) -> Self {
         let [high, low] = (like.map_or(0, |tag| tag.control() & !VLAN_BITS) | vlan.get()).to_be_bytes();
         Self([CUSTOMER_TAG[0], CUSTOMER_TAG[1], high, low])
     }
 
-    /// The first tag of a frame, if it is one of 802.1Q and a type follows it.
+    /// Returns the frame's first tag, if it is an 802.1Q tag followed by an EtherType.
     pub fn first(frame: &[u8]) -> Option<Self> {
         let tag = Self(*frame.get(ADDRESSES..HEADER + TAG)?.first_chunk()?);
         tag.0.starts_with(&CUSTOMER_TAG).then_some(tag)
     }
 
-    /// `None` for a priority tag, and for another protocol than 802.1Q.
+    /// Returns the VLAN ID, or `None` for a priority tag or a TPID other than 802.1Q.
     pub fn vlan(self) -> Option<Vlan> {
         Vlan::new(self.control() & VLAN_BITS).filter(|_| self.0.starts_with(&CUSTOMER_TAG))
     }
@@ -57,7 +57,7 @@ impl Tag {
 }
 
 impl<'a> Received<'a> {
-    /// Finishes the checksum, or finds out how to cut the frame.
+    /// Completes a partial checksum, or prepares the segmentation of a merged frame.
     ///
     /// # Errors
     /// The frame is too short, or does not match its offload header.
@@ -83,17 +83,18 @@ impl<'a> Received<'a> {
         Ok(Self { bytes, split })
     }
 
-    /// The bytes as they were received, at least a header.
+    /// Returns the received bytes, which include at least an Ethernet header.
     pub fn bytes(&self) -> &[u8] {
         self.bytes
     }
 
-    /// How many frames it was on the wire.
+    /// Returns the number of wire frames that were merged into this one.
     pub fn frames(&self) -> usize {
         self.split.map_or(1, |(_, split)| split.packets())
     }
 
-    /// Writes one of those frames to `out`, with `tag` in front of its type, and returns its length. `None` if it does not fit.
+    /// Writes wire frame `number` to `out`, with `tag` inserted before the EtherType. Returns its length, or
+    /// `None` if it does not fit.
     pub fn write(&self, number: usize, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
         let Some((network, split)) = self.split else {
             return retag(self.bytes, ADDRESSES..self.bytes.len(), tag, out);
@@ -106,7 +107,8 @@ impl<'a> Received<'a> {
     }
 }
 
-/// Where the payload of a frame begins, behind all tags and the type. It may be beyond the end of a short frame.
+/// Returns the offset of the payload, after all tags and the EtherType. It may be beyond the end of a
+/// truncated frame.
 pub fn payload_start(frame: &[u8]) -> usize {
     let is_tag = |at: &usize| {
         frame
@@ -116,12 +118,12 @@ pub fn payload_start(frame: &[u8]) -> usize {
     HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count()
 }
 
-/// The source address of a frame that has a header.
+/// Returns the source MAC address. The frame must have a complete header.
 pub fn source(frame: &[u8]) -> Mac {
     *frame[..ADDRESSES].last_chunk().expect("two addresses")
 }
 
-/// Whether an address, or the frame that begins with it, is for broadcast or multicast.
+/// Returns whether a MAC address, or a frame's destination, is broadcast or multicast.
 pub fn is_group(address: &[u8]) -> bool {
     address[0] & 1 == 1
 }
@@ -146,8 +148,8 @@ pub fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8])
     Some(ADDRESSES + out.len())
 }
 
-/// A broadcast from `host` that makes switches learn its port, and that other hosts ignore: a RARP request (RFC 903), as
-/// hypervisors send after a migration.
+/// Builds a broadcast from `host` that makes switches learn its port and that other hosts ignore. It is a
+/// RARP request (RFC 903), like those that hypervisors send after a migration.
 pub fn announcement(host: Mac, vlan: Option<Vlan>, out: &mut [u8]) -> usize {
     const RARP_REQUEST: [u8; 10] = [0x80, 0x35, 0, 1, 0x08, 0x00, 6, 4, 0, 3];
     let mut frame = [0; PADDED];

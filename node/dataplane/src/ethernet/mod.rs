@@ -1,7 +1,8 @@
-//! Ethernet pseudowires (RFC 4719, RFC 8159): the frames between an L2TPv3 session and a VLAN or a whole port of a trunk.
+//! Ethernet pseudowires (RFC 4719, RFC 8159): forwards frames between an L2TPv3 session and one VLAN or the
+//! whole port of a trunk.
 //!
-//! This is not a bridge. No frame is filtered by its addresses, and [`Stations`] are learned only to be announced after a
-//! failover.
+//! This is not a bridge. Frames are not filtered by address, and MAC addresses ([`Stations`]) are learned
+//! only to announce them after a failover.
 
 mod circuits;
 pub mod frame;
@@ -21,41 +22,41 @@ pub use stations::{Mac, Stations};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Vlan(u16);
 
-/// Where a pseudowire ends.
+/// The trunk and VLAN on which a pseudowire terminates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attachment {
     /// The name of the interface, which is the same on all nodes.
     pub trunk: Arc<str>,
-    /// `None`: the whole port.
+    /// `None` attaches the whole port.
     pub vlan: Option<Vlan>,
 }
 
-/// What forwarding needs to know about an Ethernet pseudowire, in addition to its session.
+/// Forwarding parameters of an Ethernet pseudowire, in addition to its session entry.
 #[derive(Clone, Debug)]
 pub struct CircuitEntry {
-    /// Where it ends.
+    /// The trunk and VLAN of the pseudowire.
     pub attachment: Attachment,
     /// Whether the VLAN's tag crosses the pseudowire (type 4).
     pub carries_tag: bool,
     /// Broadcast and multicast frames per second, in each direction.
     pub broadcast_rate: u32,
-    /// Whether frames for the switch itself pass, such as BPDUs.
+    /// Whether link control frames, such as BPDUs, are forwarded.
     pub link_control: bool,
     /// Set if the pseudowire has no control connection.
     pub fixed: Option<StaticKey>,
     /// A second cookie that the peer may send.
     pub previous_cookie: Option<Cookie>,
-    /// The hosts behind the peer.
+    /// MAC addresses of the hosts behind the peer.
     pub stations: Arc<Stations>,
 }
 
 impl Vlan {
-    /// `None` for the reserved IDs 0 and 4095, and above.
+    /// Returns `None` for the reserved IDs 0 and 4095, and for larger values.
     pub fn new(id: u16) -> Option<Self> {
         (1..=4094).contains(&id).then_some(Self(id))
     }
 
-    /// The ID.
+    /// Returns the numeric VLAN ID.
     pub const fn get(self) -> u16 {
         self.0
     }

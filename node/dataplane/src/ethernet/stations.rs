@@ -1,4 +1,5 @@
-//! The MAC addresses behind the peer of one pseudowire: a bounded set that packet threads update without a lock.
+//! Learns the MAC addresses behind the peer of one pseudowire, in a bounded set that packet threads update
+//! without a lock.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -10,15 +11,16 @@ pub type Mac = [u8; 6];
 /// An address can be stored in this many consecutive slots.
 const PROBES: usize = 16;
 
-/// An address is forgotten after this many seconds without a frame. By then, switches have forgotten it too.
+/// An address expires after this many seconds without a frame. By then, switches have aged it out too.
 const AGE_MAX_S: u16 = 3_600;
 
-/// If there is no free slot, an address that has been silent for this many seconds is replaced.
+/// If there is no free slot, an address that has been idle for this many seconds is replaced.
 const AGE_IDLE_S: u16 = 300;
 
 const FREE: u64 = 0;
 
-/// Each slot holds an address, followed by the lower 16 bits of the second in which it was last seen.
+/// The learned MAC addresses of one pseudowire. Each slot holds an address, followed by the low 16 bits of
+/// the second in which it was last seen.
 #[derive(Debug)]
 pub struct Stations {
     slots: Box<[AtomicU64]>,
@@ -26,7 +28,7 @@ pub struct Stations {
 }
 
 impl Stations {
-    /// A set in which about `addresses` fit. It has twice as many slots, so that few collide.
+    /// Creates a table for about `addresses` entries. It has twice as many slots, to keep collisions rare.
     pub fn new(addresses: usize) -> Self {
         Self {
             slots: (0..slots_for(addresses)).map(|_| AtomicU64::new(FREE)).collect(),
@@ -39,7 +41,7 @@ impl Stations {
         self.slots.len() == slots_for(addresses)
     }
 
-    /// Notes a frame from this address. Returns `false` if there is no room for it.
+    /// Records a frame from `mac`. Returns `false` if no slot is available.
     pub fn learn(&self, mac: Mac, now: Duration) -> bool {
         let (key, seen) = (key(mac), second(now));
         let entry = key | u64::from(seen);
@@ -58,14 +60,14 @@ impl Stations {
         slot.inspect(|slot| self.set(slot, entry)).is_some()
     }
 
-    /// The host has appeared on the trunk, so it must not be announced.
+    /// Removes the address of a host that has appeared on the trunk, so that it is not announced.
     pub fn forget(&self, mac: Mac) {
         if let Some(slot) = self.find(key(mac)) {
             self.set(slot, FREE);
         }
     }
 
-    /// Forgets the addresses that have been silent for too long. Must be called at least once an hour.
+    /// Removes addresses that have been idle for too long. Must be called at least once an hour.
     pub fn expire(&self, now: Duration) {
         for slot in &self.slots {
             let entry = slot.load(Relaxed);
@@ -75,13 +77,14 @@ impl Stations {
         }
     }
 
-    /// Takes the addresses that another node has learned, in place of these.
+    /// Replaces the contents with the addresses that another node has learned.
     pub fn replace(&self, macs: impl Iterator<Item = Mac>, now: Duration) {
         self.slots.iter().for_each(|slot| slot.store(FREE, Relaxed));
         macs.for_each(|mac| _ = self.learn(mac, now));
     }
 
-    /// The addresses from a position on, each with the position after it.
+    /// Iterates over the addresses from slot `position` on. Each item includes the position at which to
+    /// resume.
     pub fn from(&self, position: usize) -> impl Iterator<Item = (usize, Mac)> {
         let slots = self.slots.iter().enumerate().skip(position);
         slots.filter_map(|(at, slot)| {
@@ -105,7 +108,8 @@ impl Stations {
             .find(|slot| slot.load(Relaxed) & !u64::from(u16::MAX) == key)
     }
 
-    /// A peer that chooses colliding addresses fills only its own set, and each frame still costs [`PROBES`] steps.
+    /// Returns the slots in which `key` can be stored. A peer that chooses colliding addresses fills only its
+    /// own table, and each frame still costs only [`PROBES`] steps.
     fn probes(&self, key: u64) -> impl Iterator<Item = &AtomicU64> {
         let hash = (key >> u16::BITS).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> u32::BITS;
         let first = ((hash * (self.slots.len() - PROBES + 1) as u64) >> u32::BITS) as usize;
@@ -128,7 +132,8 @@ fn second(now: Duration) -> u16 {
     now.as_secs() as u16
 }
 
-/// Another thread's clock reading can be slightly later than `now`.
+/// Returns the entry's age in seconds, clamped at 0 because another thread's clock reading can be slightly
+/// later than `now`.
 fn age(entry: u64, now: Duration) -> u16 {
     second(now)
         .wrapping_sub(entry as u16)

@@ -35,7 +35,7 @@ fn entry(vlan: u16, carries_tag: bool) -> CircuitEntry {
     }
 }
 
-/// `tags` are in front of the type.
+/// Builds a frame with `tags` before the EtherType.
 fn frame(to: Mac, tags: &[u8]) -> Vec<u8> {
     [&to[..], &HOST, tags, &[0x88, 0xb5], &[7; 46]].concat()
 }
@@ -66,7 +66,8 @@ fn add(table: &mut ForwardingTable, id: u16, (transport, open): (Transport, bool
     table.apply(TableUpdate::Session(owner));
 }
 
-/// The tunnel that a static pseudowire's message is for, or why it is dropped. `None` if it is not static.
+/// Classifies a data message of a static pseudowire. Returns its tunnel or the drop reason, or `None` if no
+/// static pseudowire matches.
 fn judge(
     table: &mut ForwardingTable,
     from: SocketAddr,

@@ -1,4 +1,4 @@
-//! Ethernet pseudowires on the fast path: their ways, and the keys under which the program finds them.
+//! Builds the XDP flow entries and map keys of Ethernet pseudowires.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -18,12 +18,13 @@ pub enum CircuitKey {
     Peer([u8; 40]),
 }
 
-/// See the module.
+/// Tracks the XDP map keys of the Ethernet pseudowires.
 #[derive(Debug, Default)]
 pub(super) struct Circuits {
     /// The interfaces that may be trunks. The position of each is its number.
     trunks: Vec<String>,
-    /// The slot that each key names. When a pseudowire gets a new session, both can have the key for a moment.
+    /// The slot that each key points to. When a pseudowire gets a new session, both sessions can briefly have
+    /// the same key.
     named: HashMap<CircuitKey, u32>,
     /// The keys of each pair of slots.
     keys: HashMap<u32, Vec<CircuitKey>>,
@@ -37,7 +38,8 @@ impl Circuits {
         }
     }
 
-    /// Turns the ways of a session into those of its pseudowire, if it has one. `None` if it takes the slow path.
+    /// Adds the Ethernet fields to a session's flow entries if it is a pseudowire. Returns `None` if the
+    /// session must use the slow path.
     pub fn complete(&self, table: &ForwardingTable, session: &Session, mut ways: Ways) -> Option<Ways> {
         let tunnel = table.tunnel_of(session);
         let Some(circuit) = table.circuits().get((tunnel.id, session.id)) else {
@@ -68,7 +70,7 @@ impl Circuits {
         Some(ways)
     }
 
-    /// Names the slots of a pseudowire, which have just been written.
+    /// Adds the map keys for a pseudowire whose slots have just been written.
     pub fn name(&mut self, circuit: &Circuit, ways: &Ways, changes: &mut Vec<Change>) {
         let (down, pair) = (&ways.both[1], ways.pair());
         let vlan = CircuitKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
@@ -80,7 +82,7 @@ impl Circuits {
         }
     }
 
-    /// Removes the keys that still name a pair of slots.
+    /// Removes the keys that still point to a pair of slots.
     pub fn forget(&mut self, pair: u32, changes: &mut Vec<Change>) {
         for key in self.keys.remove(&pair).unwrap_or_default() {
             if self.named.get(&key).is_some_and(|slot| slot / 2 == pair) {

@@ -1,7 +1,7 @@
-//! Filters as the fast path has them: lists of rules, of which the first that fits says what follows.
+//! Compiles filters into first-match rule lists for the XDP program.
 //!
-//! A list says of a packet that it surely passes, or has it go up, where it is judged, answered and counted. So what a list cannot tell
-//! exactly it leaves to the slow path: ICMP types, and any fragment.
+//! A list either permits a packet for certain, or sends it to the slow path, which filters, answers and
+//! counts it. Anything that a list cannot decide exactly goes to the slow path: ICMP types and all fragments.
 
 use std::collections::HashMap;
 
@@ -12,12 +12,12 @@ use super::way::FILTERS_MAX;
 use crate::filter::rule::{ACK, End, RST, SYN};
 use crate::filter::{Action, Direction, Filter, FilterSet, Rule};
 
-/// Rules of one list; one that would need more is none.
+/// Maximum number of rules in a list. Filters that need more use the slow path.
 pub const RULES_MAX: usize = 32;
-/// Lists, of which the first one is none: its packets go up.
+/// Number of lists. List 0 is reserved and sends all packets to the slow path.
 pub const LISTS_MAX: u32 = 2048;
 
-/// Stands for the port of a packet that has none.
+/// Port value for packets without ports.
 const NO_PORT: u32 = 65_536;
 
 const PASSES: u8 = 254;
@@ -41,7 +41,7 @@ pub struct XdpRule {
     then: u8,
 }
 
-/// Fits any packet.
+/// A rule that matches every packet.
 const ANY: XdpRule = XdpRule {
     near: [[0; 16]; 2],
     far: [[0; 16]; 2],
@@ -57,21 +57,21 @@ const ANY: XdpRule = XdpRule {
     then: GOES_UP,
 };
 
-/// `struct list`.
+/// A compiled rule list. Mirrors `struct list` of the XDP program.
 pub type List = [XdpRule; RULES_MAX];
 
-/// Which lists there are.
+/// Allocates rule lists and tracks which filter sets use them.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
-    /// By filters, direction and family.
+    /// The list index for each combination of filter set, direction and address family.
     known: HashMap<u32, u32>,
     unused: Vec<u32>,
-    /// How many were ever in use.
+    /// The highest list index allocated so far.
     drawn: u32,
 }
 
 impl Lists {
-    /// Filters of this number are these from now on.
+    /// Compiles `set` and replaces the lists of filter set `number`.
     pub fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<Change>) {
         if number >= FILTERS_MAX {
             return;
@@ -101,13 +101,14 @@ impl Lists {
         })
     }
 
-    /// It may be used again.
+    /// Makes a retired list available for reuse.
     pub fn free(&mut self, slot: u32) {
         self.unused.push(slot);
     }
 }
 
-/// `None`: all goes up.
+/// Compiles a filter set for one direction and address family. Returns `None` if all packets must use the
+/// slow path.
 fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<List>> {
     let FilterSet::Filters(filters) = set else {
         return None;
@@ -116,14 +117,14 @@ fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<List>>
     for filter in filters {
         append(&mut entries, filter, direction, v6)?;
     }
-    // Whoever gets here has passed all filters.
+    // A packet that reaches this rule has passed all filters.
     entries.push(XdpRule { then: PASSES, ..ANY });
     let mut list = Box::new([ANY; RULES_MAX]);
     list.get_mut(..entries.len())?.copy_from_slice(&entries);
     Some(list)
 }
 
-/// The rules of one filter, behind which those of the next one stand.
+/// Appends the rules of one filter. A permitted packet continues with the rules of the next filter.
 fn append(entries: &mut Vec<XdpRule>, filter: &Filter, direction: Direction, v6: bool) -> Option<()> {
     let Some(last) = filter.rules().last() else {
         return Some(());
@@ -144,7 +145,8 @@ fn append(entries: &mut Vec<XdpRule>, filter: &Filter, direction: Direction, v6:
     Some(())
 }
 
-/// As many entries as it has ranges of ports; none where it fits nothing that the fast path judges.
+/// Translates a rule into one entry per combination of port ranges. The result is empty if the rule cannot
+/// match any packet that this list handles.
 fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>> {
     const ICMP: [u8; 2] = [1, 58];
     let is_about = rule.direction.is_none_or(|own| own == direction);
@@ -192,7 +194,8 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>
     Some(entries.take(RULES_MAX + 1).collect())
 }
 
-/// A net with its mask, and whether all others are meant. `None`: no address of the family fits.
+/// Returns the network with its mask, and whether the match is negated. Returns `None` if no address of this
+/// family can match.
 fn address(end: &End, v6: bool) -> Option<([[u8; 16]; 2], bool)> {
     let mut both = [[0; 16]; 2];
     match end.net {
@@ -207,7 +210,7 @@ fn address(end: &End, v6: bool) -> Option<([[u8; 16]; 2], bool)> {
     Some((both, end.except && end.net.is_some()))
 }
 
-/// `is_asked`: only who has ports fits.
+/// Returns the port ranges of `end`. If `is_asked` is set, only packets that have ports match.
 fn ports(end: &End, is_asked: bool) -> Vec<[u32; 2]> {
     if end.ports.is_empty() {
         return vec![[0, if is_asked { NO_PORT - 1 } else { NO_PORT }]];

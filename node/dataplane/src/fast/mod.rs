@@ -1,14 +1,15 @@
-//! What the fast path in the kernel is told (`node/bpf`): which sessions it takes, and under which names it finds them. Pure.
+//! Derives the XDP program's map entries (`node/bpf`) from the forwarding table, without I/O. This module
+//! decides which sessions use the fast path, and under which keys the program finds them.
 //!
 //! ```text
-//!   TableUpdate --> Plan --> write a slot | name it | take a name away | retire a slot
+//!   TableUpdate --> write a slot | point a key at it | remove a key | retire a slot
 //! ```
 //!
-//! It takes open sessions, and those that are passed on to another LNS. Anchored sessions, sites, switched L2TPv3 sessions and tunnels with IPsec use the slow
-//! path, which serves all sessions.
+//! Open sessions and tunnel-switched sessions use the fast path. Anchored sessions, sites, switched L2TPv3
+//! sessions and tunnels with IPsec use the slow path, which can serve any session.
 //!
-//! A slot is written before anything names it and never changed while something does: who changes gets another one. So no packet sees half
-//! a session.
+//! A slot is written before any key points to it, and is never modified while a key does. A session that
+//! changes gets new slots, so no packet sees a partly updated session.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,12 +37,12 @@ mod lists;
 mod tests;
 mod way;
 
-/// How many sessions the fast path holds. Further sessions use the slow path until there is room.
+/// Maximum number of sessions on the fast path. Further sessions use the slow path until slots become free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Capacity(u32);
 
 impl Capacity {
-    /// For this many sessions.
+    /// Creates a capacity of `sessions` sessions.
     pub const fn new(sessions: u32) -> Self {
         Self(sessions)
     }
@@ -51,37 +52,41 @@ impl Capacity {
         self.0 as usize
     }
 
-    /// The pairs of slots. A session that changes needs a second pair for a moment. Their counters fill whole cache lines.
+    /// Returns the number of slot pairs. It includes spares, because a changing session briefly needs a
+    /// second pair, and is rounded so that the counters fill whole cache lines.
     pub const fn pairs(self) -> u32 {
         (self.0 + self.0 / 4).next_multiple_of(8)
     }
 }
 
-/// Stands for a session that goes the slow way: no shorter prefix is to be found in place of what is his.
+/// Map value that sends a packet to the slow path. Without such an entry, the lookup could match a shorter
+/// prefix of another session.
 pub const SLOW: u32 = u32::MAX;
 
-/// One thing to tell it. They are to be done in order.
+/// One update to the XDP maps. Updates must be applied in order.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// These ways stand in a pair of slots from now on, and are counted for the session.
+    /// Writes a session's flow entries to a pair of slots, whose counters then belong to that session.
     Write(Box<Ways>, Arc<SessionShared>),
-    /// By our ids, as a header has them: the way from the subscriber. `None`: no more.
+    /// Maps the local tunnel and session IDs, in wire format, to the upstream slot. `None` removes the key.
     Ids([u8; 4], Option<u32>),
-    /// By his address: the way to him.
+    /// Maps a subscriber's address to the downstream slot.
     Address(Ipv4Addr, Option<u32>),
-    /// The same of a prefix.
+    /// Maps a prefix to the downstream slot.
     Prefix(IpNet, Option<u32>),
-    /// A way of an Ethernet pseudowire.
+    /// Maps a key of an Ethernet pseudowire to its slot.
     Circuit(CircuitKey, Option<u32>),
-    /// Nothing names this pair any more. It may be used again once no packet is on its way by it ([`Plan::free`]).
+    /// No key points to this pair any more. It can be reused once no in-flight packet uses it
+    /// ([`Plan::free`]).
     Retire(u32, Arc<SessionShared>),
-    /// These rules stand in a list from now on.
+    /// Writes filter rules to the list with this index.
     List(u32, Box<List>),
-    /// By filters, direction and family: their list. 0: their packets go up.
+    /// Maps a filter set, direction and address family to a rule list. List 0 sends all packets to the slow
+    /// path.
     Filters(u32, u32),
-    /// As [`Change::Retire`], of a list ([`Plan::free_list`]).
+    /// Like [`Change::Retire`], for a rule list ([`Plan::free_list`]).
     RetireList(u32),
-    /// Others are protected from now on.
+    /// Replaces the set of protected addresses.
     Protected(Arc<Protected>),
 }
 
@@ -93,19 +98,20 @@ struct Taken {
     shared: Arc<SessionShared>,
 }
 
-/// Follows the forwarding table.
+/// Keeps a copy of the forwarding table, and translates its updates into XDP map updates.
 #[derive(Debug)]
 pub struct Plan {
     table: ForwardingTable,
-    /// Where we listen: the same port at all addresses.
+    /// The L2TP listen port, which is the same on all addresses.
     port: u16,
-    /// By our ids, who goes the fast way.
+    /// The sessions on the fast path, by local IDs.
     taken: SplitMap<u32, Taken>,
-    /// What this host takes itself, and its like. The kernel does not route it to a subscriber whose network lies around it.
+    /// This host's own addresses and the other protected prefixes. The kernel does not route them to a
+    /// subscriber, even if the subscriber's prefix covers them.
     ours: BTreeSet<IpNet>,
     lists: Lists,
     circuits: Circuits,
-    /// Who goes the slow way for now, though he need not.
+    /// Eligible sessions that are temporarily forced onto the slow path.
     left_out: Vec<SessionIds>,
     capacity: Capacity,
     /// Sessions that found no free slots.
@@ -116,8 +122,8 @@ pub struct Plan {
     changes: Vec<Change>,
 }
 
-/// The keys of the kernel's maps that a change may affect. Each address and prefix has the slot that it led to before the
-/// change, so the plan needs no copy of those maps.
+/// The map keys that an update may affect. Each address and prefix records the slot that it pointed to before
+/// the update, so the planner needs no copy of the kernel's maps.
 #[derive(Debug, Default)]
 struct Names {
     sessions: BTreeSet<SessionIds>,
@@ -126,7 +132,7 @@ struct Names {
 }
 
 impl Plan {
-    /// Of a node that listens at `listen`.
+    /// Creates the planner for a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr], capacity: Capacity) -> Self {
         Self {
             table: ForwardingTable::new(listen),
@@ -145,8 +151,8 @@ impl Plan {
         }
     }
 
-    /// Also takes the Ethernet pseudowires that end on these interfaces. A cluster member has none, because its program would outlive
-    /// the process and loop the VLAN.
+    /// Enables the fast path for Ethernet pseudowires on these interfaces. A cluster member passes none,
+    /// because its XDP program would outlive the process and create a loop in the VLAN.
     #[must_use]
     pub fn with_trunks(self, trunks: &[String]) -> Self {
         Self {
@@ -155,7 +161,7 @@ impl Plan {
         }
     }
 
-    /// How many sessions go the fast way.
+    /// Returns the number of sessions on the fast path.
     pub fn taken(&self) -> usize {
         self.taken.len()
     }
@@ -165,7 +171,7 @@ impl Plan {
         &self.table
     }
 
-    /// A pair of slots may be used again.
+    /// Makes a retired pair of slots available for reuse.
     pub fn free(&mut self, pair: u32) {
         self.unused.push(pair);
     }
@@ -175,18 +181,18 @@ impl Plan {
         self.overflows
     }
 
-    /// Takes up to `most` of the sessions that wait for slots.
+    /// Tries to install up to `most` of the sessions that are waiting for slots.
     pub fn take_waiting(&mut self, most: usize) -> Vec<Change> {
         let names = self.names_of(self.waiting.iter().take(most).copied().collect());
         self.follow(names)
     }
 
-    /// A list may be used again.
+    /// Makes a retired rule list available for reuse.
     pub fn free_list(&mut self, list: u32) {
         self.lists.free(list);
     }
 
-    /// What is to be done after a change of the table.
+    /// Applies a forwarding table update and returns the resulting map updates.
     pub fn apply(&mut self, update: TableUpdate) -> Vec<Change> {
         let mut names = self.names_of(self.concerned(&update));
         match &update {
@@ -203,7 +209,7 @@ impl Plan {
         self.follow(names)
     }
 
-    /// These go the slow way from now on, in order, and no others that need not.
+    /// Replaces the set of sessions that are forced onto the slow path. `sessions` must be sorted.
     pub fn leave_out(&mut self, sessions: &[SessionIds]) -> Vec<Change> {
         if sessions == self.left_out {
             return Vec::new();
@@ -237,7 +243,8 @@ impl Plan {
             (slot != before).then_some((prefix, slot))
         });
         let (mut held, mut gone): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
-        // In this order a packet between two steps finds who had its address before or who has it afterwards, and nobody with a shorter prefix.
+        // With this order, a packet that arrives between two updates matches the old or the new holder of its
+        // address, and never a session with a shorter prefix.
         held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
         gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
         let change = |(prefix, slot)| Change::Prefix(prefix, slot);
@@ -255,7 +262,7 @@ impl Plan {
         std::mem::take(&mut self.changes)
     }
 
-    /// Sessions that a change is about.
+    /// Returns the sessions that `update` affects.
     fn concerned(&self, update: &TableUpdate) -> BTreeSet<SessionIds> {
         match update {
             TableUpdate::Session(entry) => BTreeSet::from([(entry.tunnel, entry.session)]),
@@ -294,7 +301,7 @@ impl Plan {
         Names { sessions, ..names }
     }
 
-    /// Must be called before the table changes.
+    /// Records the slots that these keys currently point to. Must be called before the table changes.
     fn note(&self, names: &mut Names, address: Option<Ipv4Addr>, routes: impl Iterator<Item = IpNet>) {
         names
             .addresses
@@ -307,7 +314,8 @@ impl Plan {
         }
     }
 
-    /// Gives the session the slots that it needs now; those that it had before are over.
+    /// Installs, replaces or removes the session's flow entries as needed. Returns the previous slots if they
+    /// must be retired.
     fn settle(&mut self, ids: SessionIds) -> Option<Taken> {
         let key = key(ids);
         let is_left_out = self.left_out.binary_search(&ids).is_ok();
@@ -358,7 +366,8 @@ impl Plan {
         })
     }
 
-    /// The slot of the way to whoever is at `index` in the table, if he goes the fast way.
+    /// Returns the downstream slot of the session at table index `index`, if that session is on the fast
+    /// path.
     fn slot_of(&self, index: u32) -> Option<u32> {
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session).id;
@@ -377,8 +386,9 @@ impl Plan {
             .and_then(|index| self.slot_of(index))
     }
 
-    /// A subscriber's own address comes before all prefixes. It stands among them as [`SLOW`] whichever way he goes, since a look for it may miss
-    /// while he changes.
+    /// Returns the prefix map's value for `prefix`. A subscriber's own address takes precedence over all
+    /// prefixes. It always has a [`SLOW`] entry in the prefix map, because the address lookup can miss while
+    /// the session is being updated.
     fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
         let routes = self.table.routes();
         match prefix {

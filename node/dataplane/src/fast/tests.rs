@@ -6,7 +6,7 @@ use super::*;
 use crate::rate::Limits;
 use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 
-/// The kernel's maps.
+/// A model of the kernel's maps.
 #[derive(Debug, Default)]
 struct Maps {
     ways: HashMap<u32, Ways>,
@@ -25,7 +25,8 @@ fn set<K: std::hash::Hash + Eq>(map: &mut HashMap<K, u32>, key: K, slot: Option<
 }
 
 impl Maps {
-    /// After each single step whatever is named is there, and is the session that has the name.
+    /// Applies one update. Checks that every key points to a written slot, and that no slot is modified while
+    /// in use.
     fn carry_out(&mut self, change: Change) -> Option<u32> {
         match change {
             Change::Write(ways, _) => {
@@ -60,7 +61,7 @@ impl Maps {
         self.slots().any(|slot| slot / 2 == pair)
     }
 
-    /// As the program looks for him who has an address.
+    /// Looks up a destination address like the XDP program.
     fn find(&self, address: Ipv4Addr) -> Option<u32> {
         let own = self.addresses.get(&address).copied();
         own.or_else(|| self.find_prefix(address))
@@ -72,7 +73,8 @@ impl Maps {
         nets.find_map(|net| self.prefixes.get(&net.into()).copied())
     }
 
-    /// The sessions into which a packet for it may be sent now, by our ids: the first look may miss.
+    /// Returns the local IDs of the sessions that could now receive a packet for `address`, given that the
+    /// address lookup may miss.
     fn receivers(&self, address: Ipv4Addr) -> impl Iterator<Item = [u8; 4]> {
         let slots = [self.find(address), self.find_prefix(address)]
             .into_iter()
@@ -83,7 +85,7 @@ impl Maps {
     }
 }
 
-/// What becomes of one of few sessions that fight for few addresses.
+/// Generates updates for a few sessions that compete for a few addresses.
 fn update() -> impl Strategy<Value = TableUpdate> {
     let ids = || (4_u16..6, 10_u16..13);
     let entry = (ids(), 1_u8..4, 0_u16..3, 0_u8..6, any::<bool>());
@@ -145,18 +147,18 @@ fn a_session_that_found_no_room_is_counted_and_gets_the_next_free_place() {
     assert_eq!((plan.taken(), plan.overflows(), plan.waiting.len()), (2, 2, 0));
 }
 
-/// Those that sessions fight for.
+/// The addresses that the sessions compete for.
 fn addresses() -> [Ipv4Addr; 4] {
     [0, 1, 2, 3].map(|last| Ipv4Addr::new(10, 0, 0, last))
 }
 
-/// Where in the table he is who has an address, unless it is the host's own.
+/// Returns the table index of the session that has `address`, unless it is a host address.
 fn holder(plan: &Plan, address: Ipv4Addr) -> Option<u32> {
     let is_ours = plan.ours.contains(&host(address));
     plan.table.route(address.into()).filter(|_| !is_ours)
 }
 
-/// Who has each of them, by our ids.
+/// Returns the local IDs of the session that has each test address.
 fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
     addresses().map(|address| {
         let session = plan.table.session(holder(plan, address)?);
@@ -164,7 +166,7 @@ fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
     })
 }
 
-/// All names lead to who has them, and to nobody else.
+/// Checks that every map key points to the right session.
 fn check(plan: &Plan, maps: &Maps) -> Result<(), TestCaseError> {
     for address in addresses() {
         let expected = holder(plan, address).and_then(|index| plan.slot_of(index));

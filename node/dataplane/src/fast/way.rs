@@ -1,4 +1,4 @@
-//! One session as the fast path has it.
+//! Builds the XDP flow entries of a session.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, SocketAddr};
@@ -13,11 +13,11 @@ use crate::rate::{Limit, Membership, Tariff};
 use crate::table::{ForwardingTable, Session};
 use crate::{Encapsulation, header, path};
 
-/// IPv6 may pass. See `enum trait` of `node/bpf/fast.h`, as for the others.
+/// IPv6 traffic is allowed. This flag and the following ones mirror `enum trait` of `node/bpf/fast.h`.
 const IPV6: u8 = 1;
 const CLAMP: u8 = 2;
 const ONWARD: u8 = 4;
-/// Outside is IPv6.
+/// The outer header is IPv6.
 pub const OUTER6: u8 = 8;
 /// The session uses L2TPv3.
 pub const VERSION_3: u8 = 16;
@@ -25,12 +25,12 @@ const OVER_IP: u8 = 32;
 pub(super) const ETHERNET: u8 = 64;
 pub(super) const CARRIES_TAG: u8 = 128;
 
-/// Numbers of filters that have rules in the kernel; sessions with others go the slow way.
+/// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
 pub const FILTERS_MAX: u16 = 1024;
 
-/// In [`FlowEntry::burst`]: the session has a [`Ways::membership`].
+/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate ([`Ways::membership`]).
 const IS_MEMBER: u32 = 1 << 31;
-/// In the same word: see [`crate::rate::Limits::policing`].
+/// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
@@ -38,32 +38,33 @@ const IS_POLICED: u32 = 1 << 30;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct FlowEntry {
-    /// The subscriber's own address, zeros if he has none; or our ids of the session by which all leaves.
+    /// The subscriber's IPv4 address, or zeros if there is none. With tunnel switching: the local IDs of the
+    /// other leg.
     pub inner: [u8; 4],
-    /// The LAC's address, if it is of IPv4.
+    /// The LAC's address, if the tunnel uses IPv4.
     pub lac: [u8; 4],
-    /// Ours.
+    /// The local address, if the tunnel uses IPv4.
     pub lns: [u8; 4],
     /// The LAC's port.
     pub lac_port: [u8; 2],
-    /// Of tunnel and session, as they stand in datagrams that go this way: ours from the subscriber, the LAC's to him.
+    /// Tunnel and session IDs as they appear on the wire: the local IDs upstream, the LAC's IDs downstream.
     pub ids: [u8; 4],
-    /// The largest packet that gets to the subscriber whole; or the largest frame for the peer.
+    /// The largest packet that reaches the subscriber unfragmented, or the largest frame for the peer.
     pub mtu: u16,
-    /// Of what is the same in all outer headers.
+    /// Partial checksum of the constant fields of the outer IPv4 header.
     pub outer_sum: u16,
-    /// The number of his filters.
+    /// The ID of the session's filter set.
     pub filters: u16,
-    /// Which pair of slots this is.
+    /// Index of this pair of slots.
     pub session: u32,
-    /// See [`IPV6`] and those after it.
+    /// Flags such as [`IPV6`].
     pub traits: u8,
     /// The `shift` of the [`Tariff`] in the lower six bits. Above them, in L2TPv3, how many words of [`Extras`] follow the
     /// Session ID in this direction.
     pub shift_and_words: u8,
     /// See [`Tariff`].
     pub overhead: [u8; 2],
-    /// Written by the fast path alone: packets and octets.
+    /// Packet and byte counters. Only the XDP program writes them.
     pub counted: [u64; 2],
     /// See [`crate::counters::FastSlot::until`].
     pub until: u64,
@@ -73,15 +74,15 @@ pub struct FlowEntry {
     pub burst: u32,
 }
 
-/// Addresses outside that are of IPv6, and the sum of their words in this machine's order.
+/// The outer IPv6 addresses of a tunnel, with their partial checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct Ends6 {
-    /// The LAC's.
+    /// The LAC's address.
     pub lac: [u8; 16],
-    /// Ours.
+    /// The local address.
     pub lns: [u8; 16],
-    /// Of both.
+    /// One's-complement sum of both addresses, in native byte order.
     pub sum: u32,
 }
 
@@ -93,11 +94,11 @@ pub struct Extras(pub [[u8; 12]; 2]);
 /// The flow entries of a session: upstream, then downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ways {
-    /// In the order of their slots.
+    /// The upstream and the downstream entry, in slot order.
     pub both: [FlowEntry; 2],
-    /// With [`OUTER6`] alone.
+    /// Present only with [`OUTER6`].
     pub ends: Option<Ends6>,
-    /// Only if a direction has words.
+    /// Present only if either direction has a cookie or a sublayer.
     pub extras: Option<Extras>,
     /// The session's aggregates.
     pub membership: Membership,
@@ -106,8 +107,8 @@ pub struct Ways {
 }
 
 impl Ways {
-    /// `None`: the session goes the slow way. `port` is where we listen. A pseudowire's ways are completed by
-    /// [`super::circuits::Circuits::complete`].
+    /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
+    /// listen port. [`super::circuits::Circuits::complete`] adds the fields of an Ethernet pseudowire.
     pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
@@ -187,14 +188,14 @@ impl Ways {
         ways(entry)
     }
 
-    /// Tells whether a session's entries have changed, in a twentieth of the memory that a copy would take.
+    /// Returns a hash for detecting changed entries. It takes a twentieth of the memory of a copy.
     pub(super) fn digest(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);
         hasher.finish()
     }
 
-    /// The same in a pair of slots.
+    /// Assigns the entries to the slot pair `pair`.
     pub(super) fn at(mut self, pair: u32) -> Self {
         for entry in &mut self.both {
             entry.session = pair;
@@ -202,13 +203,13 @@ impl Ways {
         self
     }
 
-    /// In which pair of slots they are.
+    /// Returns the index of the entries' slot pair.
     pub fn pair(&self) -> u32 {
         self.both[0].session
     }
 }
 
-/// `None`: it is a rate that the fast path cannot reckon with.
+/// Adds a rate limit to `entry`. Returns `None` if the XDP program cannot represent the limit.
 fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
     let Some(limit) = limit else { return Some(entry) };
     let Tariff {
@@ -226,7 +227,8 @@ fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
     })
 }
 
-/// The cookie, and a sublayer without a number. A packet whose sublayer has any bit set takes the slow path.
+/// Returns the length in words and the bytes of the cookie and an all-zero sublayer. A packet whose sublayer
+/// has any bit set takes the slow path.
 fn extra_words(format: Format) -> (u8, [u8; 12]) {
     let (cookie, mut bytes) = (format.cookie.as_bytes(), [0; 12]);
     bytes[..cookie.len()].copy_from_slice(cookie);
@@ -265,7 +267,7 @@ fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>
     }
 }
 
-/// Of words in this machine's order.
+/// Sums 16-bit words in native byte order.
 fn sum(octets: &[u8]) -> u32 {
     let words = octets.chunks_exact(2);
     words
@@ -278,7 +280,7 @@ fn fold(sum: u32) -> u16 {
     (sum + (sum >> 16)) as u16
 }
 
-/// As both ids stand in a header, one behind the other.
+/// Packs the tunnel ID and the session ID in the order of the L2TP header.
 pub(super) fn key((tunnel, session): SessionIds) -> u32 {
     u32::from(tunnel.get()) << 16 | u32::from(session.get())
 }

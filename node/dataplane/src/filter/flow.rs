@@ -1,39 +1,39 @@
-//! What the rules of a filter look at of a packet.
+//! Extracts the packet fields that filter rules match on.
 
 use std::net::IpAddr;
 
 use crate::ip::{self, ICMP, ICMPV6, TCP, UDP, View};
 
-/// IPv6 next headers that stand before the transport's (RFC 8200 §4.1).
+/// IPv6 extension headers that can precede the transport header (RFC 8200 §4.1).
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
 const AUTHENTICATION: u8 = 51;
 const DESTINATION: u8 = 60;
-/// Extension headers that are gone past. More than that many hide what they carry.
+/// Maximum number of extension headers to skip. With more, the transport header is treated as unreadable.
 const EXTENSIONS_MAX: usize = 8;
-/// Octets of a fragment header.
+/// Length of an IPv6 Fragment header.
 const FRAGMENT_HEADER: usize = 8;
-/// Where the flags of TCP stand.
+/// Offset of the flags in the TCP header.
 const TCP_FLAGS: usize = 13;
 
-/// A packet's addresses, protocol and what its transport begins with.
+/// A packet's addresses, protocol and transport header fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
-    /// Where it comes from.
+    /// Source address.
     pub source: IpAddr,
-    /// Where it goes.
+    /// Destination address.
     pub destination: IpAddr,
-    /// Of the transport, behind all extension headers.
+    /// The transport protocol, after all extension headers.
     pub protocol: u8,
-    /// What is told by the transport's own header.
+    /// Fields of the transport header.
     pub transport: Transport,
 }
 
-/// The first octets behind the IP headers.
+/// The transport header fields that rules can match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// They are in another packet: this one is a later fragment.
+    /// The packet is a non-initial fragment, so it has no transport header.
     Elsewhere,
     /// TCP.
     Tcp {
@@ -58,8 +58,9 @@ pub enum Transport {
 }
 
 impl Flow {
-    /// Of the packet that starts with `view`. `None` if it hides its transport: behind too many or broken extension headers, in a
-    /// first fragment too short for it, or in a fragment made to overwrite it (RFC 1858 §3).
+    /// Extracts the fields of a packet whose IP header is `view`. Returns `None` if the transport header is
+    /// unreadable: the extension headers are malformed or too many, the first fragment is too short, or a
+    /// later fragment would overwrite the header (RFC 1858 §3).
     pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
         let location = TransportLocation::of(view, packet)?;
         Some(Self {
@@ -85,16 +86,16 @@ impl Flow {
 /// Where the transport header begins in an IP packet.
 #[derive(Clone, Copy, Debug)]
 pub struct TransportLocation {
-    /// The transport's number.
+    /// The IP protocol number.
     pub protocol: u8,
-    /// Octets before it.
+    /// Offset of the transport data in this packet.
     pub at: usize,
-    /// Octets of the whole packet's transport that come before these.
+    /// The fragment offset in bytes.
     pub offset: usize,
 }
 
 impl TransportLocation {
-    /// `None` if there is no telling.
+    /// Locates the transport header. Returns `None` if the extension headers are malformed or too many.
     pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
         let (protocol, at) = (view.protocol, view.header);
         if view.source.is_ipv4() {
@@ -129,7 +130,7 @@ impl TransportLocation {
     }
 }
 
-/// `None` if its header is not whole where it should be.
+/// Parses the transport header. Returns `None` if it is truncated, or if this fragment would overwrite it.
 fn transport(location: &TransportLocation, packet: &[u8]) -> Option<Transport> {
     if location.offset > 0 {
         let overwrites = location.protocol == TCP && location.offset <= TCP_FLAGS;
@@ -172,7 +173,8 @@ mod tests {
         packet
     }
 
-    /// UDP from port 5 to port 53 behind these extension headers, each its number and its octets but for the next header.
+    /// Builds a UDP packet from port 5 to port 53 with these extension headers. Each is given as its type and
+    /// its bytes without the Next Header field.
     fn behind(extensions: &[(u8, &[u8])]) -> Vec<u8> {
         let mut packet = Vec::new();
         PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64)

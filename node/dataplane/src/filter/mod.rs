@@ -1,12 +1,14 @@
-//! Filters: which packets a subscriber may send and receive, and what happens to the rest. No state is kept of any connection.
+//! Stateless packet filters: decides which packets a subscriber may send and receive, and how denied packets
+//! are answered.
 //!
 //! ```text
-//!   packet of a session that has filters --> flow: addresses, protocol, ports --> each filter: its rules in order --> passes
-//!                                                                             \-> denied --> answer: ICMP, redirect, none
+//!   packet --> flow: addresses, protocol, ports --> rules of each filter, in order --> permitted
+//!                                               \-> denied --> reply: ICMP, HTTP redirect or none
 //! ```
 //!
-//! A session may have several filters, and a packet passes if all of them let it. What a subscriber may not send is answered, what he
-//! may not receive is dropped: nobody outside learns from it who is there.
+//! A session may have several filters, and all of them must permit a packet. Denied upstream packets can get
+//! a reply. Denied downstream packets are dropped silently, so that outside hosts cannot discover which
+//! addresses are in use.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,44 +25,44 @@ pub mod portal;
 pub mod rule;
 mod text;
 
-/// Octets of the longest answer.
+/// Maximum length in bytes of the reply to a denied packet.
 pub const MAX_ANSWER: usize = MAX_ERROR;
 
-/// Rules under a name.
+/// A named list of rules.
 #[derive(Debug)]
 pub struct Filter {
     name: String,
     rules: Vec<Rule>,
     answer: Answer,
-    /// Outlives a reload.
+    /// Preserved across configuration reloads.
     counts: Arc<Counts>,
 }
 
-/// What the sender of a denied packet is told.
+/// The reply to the sender of a denied packet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Answer {
     /// ICMP "administratively prohibited".
     #[default]
     Prohibited,
-    /// HTTP, on port 80, that the page is elsewhere; the rest as above.
+    /// An HTTP redirect for TCP port 80, and ICMP "administratively prohibited" for everything else.
     Portal(portal::Redirect),
-    /// Nothing.
+    /// No reply.
     Silence,
 }
 
-/// What a filter has denied, packets of all shards since the process started.
+/// Packets that a filter has denied, on all shards since the process started.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// From subscribers, answered or not.
+    /// Denied upstream packets, whether answered or not.
     pub denied_up: AtomicU64,
-    /// For subscribers.
+    /// Denied downstream packets.
     pub denied_down: AtomicU64,
-    /// Requests for pages answered with the portal's address.
+    /// HTTP requests redirected to the portal.
     pub redirected: AtomicU64,
 }
 
 impl Filter {
-    /// Counts from where `counts` are.
+    /// Creates a filter that continues the existing `counts`.
     pub fn new(name: &str, rules: Vec<Rule>, answer: Answer, counts: Arc<Counts>) -> Self {
         Self {
             name: name.to_owned(),
@@ -70,28 +72,29 @@ impl Filter {
         }
     }
 
-    /// As configured.
+    /// Returns the configured name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// In the order in which they are asked.
+    /// Returns the rules in evaluation order.
     pub fn rules(&self) -> &[Rule] {
         &self.rules
     }
 
-    /// Whether it redirects the web requests that it denies.
+    /// Returns whether the filter redirects the HTTP requests that it denies.
     pub fn has_portal(&self) -> bool {
         matches!(self.answer, Answer::Portal(_))
     }
 
-    /// What it has denied.
+    /// Returns the counters of denied packets.
     pub fn counts(&self) -> &Arc<Counts> {
         &self.counts
     }
 
-    /// Whether a packet passes. The first rule that fits decides. Where none does, the opposite of the last one's action is done
-    /// (RFC 6733 §4.3.1): a list of what is permitted denies the rest, and the other way round.
+    /// Returns whether the filter permits a packet. The first matching rule decides. If no rule matches, the
+    /// opposite of the last rule's action applies (RFC 6733 §4.3.1): a permit list denies everything else,
+    /// and vice versa.
     pub fn passes(&self, direction: Direction, flow: &Flow) -> bool {
         let decided = self.rules.iter().find(|rule| rule.fits(direction, flow));
         match (decided, self.rules.last()) {
@@ -102,24 +105,24 @@ impl Filter {
     }
 }
 
-/// The filters of a session, as the packet threads have them.
+/// The resolved filters of a session, as the packet threads use them.
 #[derive(Debug)]
 pub enum FilterSet {
-    /// In the order in which they are asked.
+    /// The filters in evaluation order.
     Filters(Vec<Arc<Filter>>),
-    /// Nothing passes: a filter is named that this node does not know.
+    /// Denies everything, because the session refers to a filter that is not configured on this node.
     Closed,
 }
 
-/// Who lets a packet not pass.
+/// Identifies the filter that denied a packet.
 #[derive(Clone, Copy, Debug)]
 pub struct Denied<'a>(Option<&'a Filter>);
 
 impl FilterSet {
-    /// Whether a packet passes.
+    /// Applies all filters to a packet.
     ///
     /// # Errors
-    /// Who denies it; it has been counted as `packets`.
+    /// The filter that denied the packet. Its counter has been increased by `packets`.
     pub fn judge(
         &self,
         direction: Direction,
@@ -145,8 +148,8 @@ impl FilterSet {
 }
 
 impl Denied<'_> {
-    /// Writes what the subscriber is told about a packet of his, and returns its length. An error comes from `own`, an address of ours
-    /// (see [`icmp::error`]), a redirect from where the packet went.
+    /// Writes the reply to a denied upstream packet and returns its length. An ICMP error comes from the
+    /// local address `own` (see [`icmp::error`]). A redirect comes from the packet's destination.
     pub fn answer(
         &self,
         view: &View,

@@ -1,8 +1,9 @@
-//! Sends who asks for a page elsewhere: the answers of a web server that has but one, to TCP segments one by one.
+//! Redirects HTTP requests to a captive portal, with a stateless TCP responder.
 //!
-//! Nothing is remembered of a connection. Whoever connects gets the same first number, so an acknowledgement of it tells that he has
-//! had nothing yet; all else is taken from the segment that is answered. A request may be repeated, cut into pieces or arrive anywhere:
-//! its first piece gets the answer and the end of the connection, every other octet an acknowledgement.
+//! Every connection gets the same initial sequence number, so an acknowledgement of that number shows that
+//! the client has received no data yet. All other fields are derived from the segment being answered. A
+//! request may therefore be retransmitted, be split into segments, or arrive at any node. Its first segment
+//! gets the redirect and a FIN, and all other data is only acknowledged.
 
 use std::net::IpAddr;
 
@@ -14,35 +15,35 @@ use crate::ip::{self, IPV4_HEADER, IPV6_HEADER, TCP, View};
 
 const FIN: u8 = 0x01;
 const PSH: u8 = 0x08;
-/// Octets of a TCP header without options.
+/// Length of a TCP header without options.
 const TCP_HEADER: usize = 20;
-/// The port of pages without TLS: with it nobody but the page's own server can answer.
+/// Only plain HTTP can be redirected. With TLS, only the real server can reply.
 const HTTP: u16 = 80;
-/// The first number of each connection.
+/// The initial sequence number of every connection.
 const FIRST: u32 = 0x1000_0000;
-/// Requests are short.
+/// The advertised receive window. Requests are short, so it can be small.
 const WINDOW: u16 = 16_384;
 const TTL: u8 = 64;
 
-/// Octets of the longest address of a portal.
+/// Maximum length of the portal URL in bytes.
 pub const LOCATION_MAX: usize = 512;
 
-/// The answer to all requests.
+/// The HTTP response to every request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
     response: Box<[u8]>,
 }
 
-/// An answer that was written.
+/// Describes a reply packet that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
-    /// Octets of the packet.
+    /// Packet length in bytes.
     pub length: usize,
-    /// Whether the portal's address is in it.
+    /// Whether the packet carries the HTTP redirect.
     pub redirects: bool,
 }
 
-/// What a segment for port 80 says.
+/// A parsed TCP segment for port 80.
 #[derive(Clone, Copy, Debug)]
 pub struct Segment<'a> {
     source: IpAddr,
@@ -55,7 +56,7 @@ pub struct Segment<'a> {
 }
 
 impl<'a> Segment<'a> {
-    /// `None` if the packet is no whole TCP segment for port 80.
+    /// Parses a packet. Returns `None` unless it is a complete TCP segment for port 80.
     pub fn of(view: &View, packet: &'a [u8]) -> Option<Self> {
         let location = TransportLocation::of(view, packet)?;
         let more = view.source.is_ipv4() && ip::fragment_word(packet).0;
@@ -80,7 +81,7 @@ impl<'a> Segment<'a> {
 }
 
 impl Redirect {
-    /// To `location`, an address of at most [`LOCATION_MAX`] octets as HTTP has it (RFC 9110 §15.4.3).
+    /// Creates a redirect to `location`, a URL of at most [`LOCATION_MAX`] bytes (RFC 9110 §15.4.3).
     pub fn new(location: &str) -> Self {
         let response = format!(
             "HTTP/1.1 302 Found\r\nLocation: {location}\r\nCache-Control: no-store\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
@@ -102,7 +103,7 @@ impl Redirect {
             flags if flags & FIN != 0 || !segment.payload.is_empty() => (ACK, segment.acknowledged, &[]),
             _ => return None,
         };
-        // SYN and FIN count as an octet each (RFC 9293 §3.4).
+        // SYN and FIN each consume one sequence number (RFC 9293 §3.4).
         let ends = u32::from(segment.flags & SYN != 0) + u32::from(segment.flags & FIN != 0);
         let next = segment
             .number
@@ -115,7 +116,7 @@ impl Redirect {
     }
 }
 
-/// Writes a segment back to where one came from and returns the packet's length.
+/// Writes a reply to the sender of `segment`, and returns the packet's length.
 fn write(
     segment: &Segment<'_>,
     flags: u8,
@@ -199,7 +200,7 @@ mod tests {
         packet
     }
 
-    /// Header and payload of the answer, which goes back to where the segment came from.
+    /// Returns the TCP header and payload of the reply, after checking its addresses and checksums.
     fn answered(packet: &[u8]) -> Option<(TcpHeader, Vec<u8>)> {
         let view = View::parse(packet).expect("well formed");
         let segment = Segment::of(&view, packet).expect("one for port 80");

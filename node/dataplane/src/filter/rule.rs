@@ -1,4 +1,4 @@
-//! One rule of a filter, and whether a packet fits it.
+//! A filter rule, and how packets are matched against it.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -14,16 +14,16 @@ pub const RST: u8 = 0x04;
 /// See [`SYN`].
 pub const ACK: u8 = 0x10;
 
-/// What is done with what fits.
+/// The action for a matching packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It passes.
+    /// Forward the packet.
     Permit,
-    /// It does not.
+    /// Drop the packet.
     Deny,
 }
 
-/// As RFC 6733 §4.3.1 has it, seen from the network.
+/// The direction of a packet as seen from the network (RFC 6733 §4.3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the subscriber.
@@ -32,52 +32,53 @@ pub enum Direction {
     Out,
 }
 
-/// One end of a flow.
+/// The source or destination part of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct End {
-    /// `None`: any address.
+    /// The prefix to match. `None` matches any address.
     pub net: Option<IpNet>,
-    /// All addresses but those of `net`.
+    /// Inverts the match on `net`.
     pub except: bool,
-    /// Empty: any.
+    /// The port ranges to match. An empty list matches any port.
     pub ports: Box<[RangeInclusive<u16>]>,
 }
 
-/// Written as [`super::text`] says.
+/// One filter rule. See [`super::text`] for the syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// What is done.
+    /// The action for matching packets.
     pub action: Action,
-    /// Packets that it is about; `None`: both ways, ends changed for what goes to the subscriber.
+    /// The direction to match. `None` matches both, with `from` and `to` swapped for downstream packets.
     pub direction: Option<Direction>,
-    /// IANA number; `None`: any.
+    /// The IP protocol number. `None` matches any protocol.
     pub protocol: Option<u8>,
-    /// Where packets come from.
+    /// The source to match.
     pub from: End,
-    /// Where they go.
+    /// The destination to match.
     pub to: End,
-    /// What else must hold.
+    /// Additional conditions.
     pub options: Options,
 }
 
-/// What else must hold of a packet.
+/// Additional match conditions of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// TCP with ACK or RST: the answer to something.
+    /// Matches TCP segments with ACK or RST set.
     pub established: bool,
-    /// TCP with SYN and without ACK: the first of a connection.
+    /// Matches the first segment of a TCP connection: SYN without ACK.
     pub setup: bool,
     /// A fragment other than the first.
     pub fragment: bool,
-    /// Types of ICMP or ICMPv6; empty: any.
+    /// The ICMP or ICMPv6 types to match. An empty list matches any type.
     pub icmp_types: Box<[RangeInclusive<u8>]>,
 }
 
 impl Rule {
-    /// Whether the rule is about the packet.
+    /// Returns whether the rule matches a packet.
     ///
-    /// A later fragment has no ports, flags or types to look at: a rule that permits takes it by what it has, so that all of a
-    /// permitted packet passes; one that denies leaves it, for without its first part it is of no use.
+    /// A non-initial fragment has no ports, flags or ICMP type. A permit rule with such conditions matches it
+    /// by the remaining fields, so that all fragments of a permitted packet pass. A deny rule with such
+    /// conditions does not match it, which is harmless because the fragment is useless without the first one.
     pub fn fits(&self, direction: Direction, flow: &Flow) -> bool {
         let mirrored = self.direction.is_none() && direction == Direction::Out;
         let (from, to) = if mirrored {

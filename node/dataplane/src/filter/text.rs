@@ -1,12 +1,14 @@
-//! How a rule is written: an IPFilterRule (RFC 6733 §4.3.1), and `both` for one that holds both ways.
+//! Parses filter rules. The syntax is IPFilterRule (RFC 6733 §4.3.1), extended with `both` for bidirectional
+//! rules.
 //!
 //! ```text
 //!   permit|deny in|out|both PROTOCOL from END to END [established|setup|frag|icmptypes TYPES]
 //!   END: any|assigned|[!]ADDRESS[/LENGTH] [PORT[-PORT][,...]]
 //! ```
 //!
-//! `in` is from the subscriber. `both` is written as for `in`; for what goes to the subscriber its ends change places. `assigned` are
-//! the subscriber's own addresses. What the RFC has besides (options of IP and TCP, single flags) is not known here.
+//! `in` means from the subscriber. A `both` rule is written like an `in` rule, and its source and destination
+//! are swapped for downstream packets. `assigned` means the subscriber's own addresses. The RFC's other
+//! conditions (IP options, TCP options and individual TCP flags) are not supported.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -17,7 +19,7 @@ use ipnet::IpNet;
 use super::rule::{Action, Direction, End, Options, Rule};
 use crate::ip::{ICMP, ICMPV6, TCP, UDP};
 
-/// IANA's numbers of the protocols that have a name here.
+/// The protocol names that rules can use, with their IANA numbers.
 const PROTOCOLS: [(&str, u8); 9] = [
     ("icmp", ICMP),
     ("igmp", 2),
@@ -172,7 +174,7 @@ fn options(words: &mut Words<'_>) -> Result<Options, String> {
     Ok(options)
 }
 
-/// What could never fit.
+/// Rejects a rule that no packet could ever match.
 fn consistent(rule: &Rule) -> Result<(), String> {
     let Rule {
         protocol,

@@ -14,7 +14,8 @@ pub(super) const COUNTS: u64 = 1 << 12;
 /// The bits FLUSHED and ENCRYPTED, which every packet has in stateless mode.
 const FLAGS: u16 = 0x9000;
 
-/// A position in the keys of one direction. The only way to a later position is step by step.
+/// A position in the key sequence of one direction. Reaching a later position requires deriving every key in
+/// between.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Chain {
     start: [u8; 16],
@@ -65,13 +66,13 @@ impl Chain {
         self.next + count.wrapping_sub(self.next) % COUNTS
     }
 
-    /// Moves behind the packet with this number, and returns that packet's key stream.
+    /// Advances past the packet with this number, and returns that packet's key stream.
     pub(super) fn key_stream(&mut self, number: u64) -> Rc4 {
         self.advance_to(number + 1);
         rc4(&self.key)
     }
 
-    /// The form in the session table.
+    /// Serializes the position for the session table.
     pub fn to_bytes(&self) -> Vec<u8> {
         [&self.start[..], &self.key, &self.next.to_be_bytes()].concat()
     }

@@ -6,8 +6,8 @@ use holdfast_protocol::{Group, SessionIds, TunnelId};
 
 use super::{Checkpoint, Cipher, Debt};
 
-/// Changes only with the table's updates, and therefore in the order of the Raft log. That order decides which node a
-/// reserved block belongs to.
+/// The MPPE ciphers of all sessions. They change only through table updates, and therefore in Raft log order.
+/// That order decides which node a reserved block belongs to.
 #[derive(Debug)]
 pub struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
@@ -31,7 +31,8 @@ impl Ciphers {
         self.is_anchor[tunnel.group().index()]
     }
 
-    /// The session's cipher and this thread's debt, if the session is anchored at this node.
+    /// Returns the session's cipher and this thread's key search budget, if the session is anchored at this
+    /// node.
     pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut Debt)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;

@@ -1,11 +1,12 @@
 //! Stateless 128-bit MPPE (RFC 3078) that survives a change of owner without using a key twice.
 //!
-//! **Sending.** The owner uses only keys that the session table has reserved for it, and its successor starts behind
-//! them. Linux takes a jump of more than 2,048 packets for a late packet, and CCP cannot be negotiated again, so the
-//! reserve never exceeds two [`BLOCK`]s. A new owner reserves nothing until it has a packet, because the unused reserves of
-//! several owners would add up.
+//! **Sending.** The owner uses only keys that the session table has reserved for it, and the next owner
+//! starts after them. Linux treats a jump of more than 2,048 packets as a late packet, and CCP cannot be
+//! renegotiated, so at most two [`BLOCK`]s are reserved. A new owner reserves nothing until it has a packet
+//! to send, because the unused reservations of several owners would add up.
 //!
-//! **Receiving.** The owner stores its position once per [`BLOCK`]. Its successor searches from there ([`Receiver`]).
+//! **Receiving.** The owner stores its position once per [`BLOCK`]. The next owner searches from there
+//! ([`Receiver`]).
 
 mod chain;
 mod ciphers;
@@ -22,10 +23,11 @@ pub use receiver::{Debt, Receiver};
 /// Bytes that MPPE adds to a packet: its header, and the encrypted protocol field.
 pub const OVERHEAD: u16 = HEADER as u16 + 2;
 
-/// The keys that one commit reserves, and the received packets between two commits.
+/// Number of keys that one commit reserves, and of received packets between two commits.
 pub const BLOCK: u64 = 512;
 
-/// The keys that an owner reserves first. If its few packets are lost too, the next owner's jump is still small.
+/// Size of an owner's first reservation. It is small, so that the next owner's jump stays small even if these
+/// packets are lost too.
 pub const FIRST_BLOCK: u64 = 64;
 
 /// A request that has not changed the session table within this time is repeated.
@@ -34,7 +36,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The state of a session in the session table, from which any node can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The position behind all reserved keys.
+    /// The position after all reserved keys.
     pub send: Chain,
     /// A position at or before the peer's next packet.
     pub receive: Chain,
@@ -43,7 +45,7 @@ pub struct Checkpoint {
 /// What a packet thread asks the session's actor to commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The number of the first packet whose key is not needed yet.
+    /// Reserve keys up to, but not including, this packet number.
     reserve: u64,
     receive: Chain,
 }
@@ -88,7 +90,8 @@ impl Checkpoint {
 }
 
 impl Cipher {
-    /// A cipher without a key to send with: another process may have used all that `stored` reserves.
+    /// Creates a cipher that has no send keys yet, because another process may have used all keys that
+    /// `stored` reserves.
     pub fn new(stored: Checkpoint) -> Self {
         Self {
             stored,
@@ -100,7 +103,8 @@ impl Cipher {
         }
     }
 
-    /// Follows a change of the session's row. If this node owns the session, newly reserved keys are its own.
+    /// Applies a change of the session's row. If this node owns the session, it may use the newly reserved
+    /// keys.
     pub fn follow(&mut self, stored: Checkpoint) {
         if !self.stored.send.is_same(&stored.send) {
             *self = Self::new(stored);
@@ -109,7 +113,7 @@ impl Cipher {
         }
     }
 
-    /// This node has just become the owner, so the keys that are reserved so far may be used up.
+    /// Skips all keys reserved so far, which the previous owner may have used. Called when ownership changes.
     pub fn take_over(&mut self) {
         let position = *self.receiver.position();
         *self = Self::new(self.stored);

@@ -1,11 +1,12 @@
-//! Decrypts a peer's packets, and finds their keys after a loss or a failover.
+//! Decrypts a peer's MPPE packets, and resynchronises the keys after packet loss or a failover.
 //!
-//! MPPE has no checksum, and a key cannot be derived backwards. One forged coherency count would therefore desynchronise a
-//! receiver that trusts it. This receiver tries a copy of its position, and keeps the copy only if the result is an IP
-//! packet of this peer.
+//! MPPE has no checksum, and a key cannot be derived backwards. One forged coherency count would therefore
+//! desynchronise a receiver that trusts it. This receiver tries a copy of its position, and keeps the copy
+//! only if the result is an IP packet of this peer.
 //!
-//! Each skipped packet costs one key derivation (a *step*). Steps are rationed per session and per packet thread, so
-//! that forged packets cannot slow down other sessions. Packets that arrive in order need no ration.
+//! Each skipped packet costs one key derivation (a *step*). Steps are rate-limited per session and per packet
+//! thread, so that forged packets cannot slow down other sessions. Packets that arrive in order are not
+//! limited.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -15,22 +16,23 @@ use super::chain::{self, COUNTS, Chain};
 use crate::ip::{IPV4_HEADER, IPV6_HEADER};
 use crate::{DropReason, checksum};
 
-/// A gap of up to this many packets is not rationed.
+/// Gaps of up to this many packets are exempt from the rate limit.
 const FREE_STEPS: u64 = 8;
 
-/// A session's ration: steps per millisecond, and the most that it can save. A step takes about a microsecond.
+/// The per-session limit: steps per millisecond, and the burst size. A step takes about a microsecond.
 const SESSION_RATION: Ration = Ration {
     per_ms: 64,
     most: 64 * COUNTS as i64,
 };
 
-/// The ration of all sessions of a packet thread together.
+/// The limit for all sessions of a packet thread together.
 const THREAD_RATION: Ration = Ration {
     per_ms: 400,
     most: COUNTS as i64,
 };
 
-/// Steps that lead to a valid packet cost the session only this fraction, so that it keeps up under heavy loss.
+/// The session's cost is divided by this factor if the steps lead to a valid packet, so that it keeps up
+/// under heavy loss.
 const VALID_DISCOUNT: u64 = 4;
 
 /// A count up to this far behind means a late packet, if the last valid packet is at most [`LATE_MS`] old.
@@ -49,19 +51,19 @@ struct Ration {
     most: i64,
 }
 
-/// The steps that were taken and are not yet paid for by elapsed time.
+/// A leaky bucket of recent key derivations, which limits the time spent on key searches.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Debt {
     steps: i64,
     at_ms: u64,
 }
 
-/// See the module.
+/// The decryption state of one session.
 #[derive(Clone, Debug)]
 pub struct Receiver {
     position: Chain,
     valid_ms: Option<u64>,
-    /// How far the search has come beyond the next [`COUNTS`] packets. A valid packet ends the search.
+    /// Progress of the key search beyond the next [`COUNTS`] packets. A valid packet ends the search.
     scout: Option<Chain>,
     sweep: u64,
     debt: Debt,
@@ -71,7 +73,8 @@ pub struct Receiver {
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Proof {
     None,
-    /// Random bytes pass once in 2^28 tries. That suffices where a mistake would cost only [`FREE_STEPS`] packets.
+    /// Random bytes pass once in 2^28 tries. That suffices where a false match would cost only [`FREE_STEPS`]
+    /// packets.
     Weak,
     /// Random bytes pass less than once in 2^44 tries.
     Strong,
@@ -89,13 +92,13 @@ impl Receiver {
         }
     }
 
-    /// The position behind the last valid packet.
+    /// Returns the position after the last valid packet.
     pub fn position(&self) -> &Chain {
         &self.position
     }
 
-    /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` says whether the peer
-    /// may use a source address, and `shard_debt` is the debt of the caller's packet thread.
+    /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` checks
+    /// whether the peer may use a source address, and `shard_debt` is the packet thread's search budget.
     ///
     /// # Errors
     /// The reason to drop the packet.
@@ -128,7 +131,8 @@ impl Receiver {
                 .scout
                 .filter(|scout| scout.next() > tried.next())
                 .unwrap_or(tried);
-            // The peer's next count would otherwise lead to the same wrong round of counts as its last one.
+            // Skip ahead. Otherwise the peer's next packet would be tried in the same wrong cycle of the
+            // 12-bit count as its last one.
             tried.advance_to(tried.next() + COUNTS / 2);
             steps += COUNTS / 2 + tried.number_of(count) - tried.next();
             is_valid = try_key(&mut tried, count, body, Proof::Strong, &is_own);
@@ -144,7 +148,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// A forged packet can lead the scout past the peer's position, so the search starts again after each sweep.
+    /// Saves the search progress. A forged packet can lead the search past the peer's position, so it
+    /// restarts after each sweep.
     fn note_scout(&mut self, scout: Chain) {
         self.scout = (scout.next() - self.position.next() < self.sweep).then_some(scout);
         if self.scout.is_none() {
@@ -165,7 +170,7 @@ impl Debt {
     }
 }
 
-/// Moves `chain` behind the next packet with this count. Decrypts `body` if that packet's key fits it.
+/// Advances `chain` past the next packet with this count. Decrypts `body` if that key yields a valid packet.
 fn try_key(
     chain: &mut Chain,
     count: u64,
@@ -187,7 +192,8 @@ fn try_key(
     fits
 }
 
-/// `head` is the beginning of `length` decrypted bytes. The protocol field may be compressed.
+/// Rates how certainly the decrypted data is an IP packet. `head` is the start of `length` bytes. The
+/// protocol field may be compressed.
 fn proof(head: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Proof {
     let frame = head.strip_prefix(&[0]).unwrap_or(head);
     let length = (length + frame.len() - head.len()).saturating_sub(1);

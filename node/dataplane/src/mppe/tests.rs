@@ -12,7 +12,7 @@ const UP: [u8; 16] = [1; 16];
 const DOWN: [u8; 16] = [2; 16];
 const SUBSCRIBER: [u8; 4] = [10, 0, 0, 1];
 
-/// A packet from `source` with room for the MPPE header.
+/// Builds a plaintext packet from `source`, with headroom for the MPPE header.
 fn clear(source: IpAddr) -> Vec<u8> {
     let (protocol, builder) = match source {
         IpAddr::V4(source) => (0x21, PacketBuilder::ipv4(source.octets(), [192, 0, 2, 9], 64)),
@@ -124,7 +124,7 @@ fn forged_packets_with_every_count_cost_no_genuine_packet_and_little_work() {
         assert!(line.forge(count.wrapping_mul(2_731)).is_err());
         assert_eq!(line.ping(count % 3), Ok(()));
     }
-    // No time has passed, so the ration is used up. It comes back with time.
+    // No time has passed, so the search budget is used up. It refills over time.
     assert_eq!(line.ping(700), Err(DropReason::Undecryptable));
     line.now_ms += 50;
     assert_eq!(line.ping(0), Ok(()));
@@ -146,7 +146,7 @@ fn a_peer_that_is_far_ahead_is_found_although_forged_packets_mislead_the_search(
     assert_eq!(line.ping(0), Ok(()));
 }
 
-/// Two nodes that follow one row, and the numbers that have left either.
+/// Two nodes that share one session row, and the packet numbers that either has sent.
 struct Cluster {
     row: Checkpoint,
     nodes: [Cipher; 2],
@@ -181,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the packet has left.
+    /// Returns whether the packet was sent.
     fn send(&mut self, has_quorum: bool) -> bool {
         if !self.nodes[self.owner].has_key() {
             self.nodes[self.owner].note_waiting(self.now);

@@ -1,20 +1,23 @@
-//! Packets of one flow become a large one for the TUN, by the rules of the kernel's GRO (`inet_gro_receive`,
-//! `ipv6_gro_receive`, `tcp_gro_receive`, `udp_gro_receive_segment`), so that GSO takes it apart into the same packets again.
+//! Coalesces packets of one flow into one GSO packet for the TUN device. It follows the rules of the kernel's
+//! GRO (`inet_gro_receive`, `ipv6_gro_receive`, `tcp_gro_receive`, `udp_gro_receive_segment`), so that GSO
+//! reproduces the original packets.
 //!
 //! ```text
 //!   received:  .. TCP a1 .. UDP x .. TCP a2 .. TCP a3 (PSH) ..
 //!   written:   [a1 header, lengths and checksum changed | a1 | a2 | a3], [x]
 //! ```
 //!
-//! Nothing is copied: a run is a list of places in the receive buffer, and what changes in the header of its first packet
-//! is changed there. Nothing waits: the caller takes all runs out at the end of a batch.
+//! The packets that are merged form a *run*. Nothing is copied: a run is a list of ranges in the receive
+//! buffer, and the header of its first packet is modified in place. Nothing is delayed: the caller drains all
+//! runs at the end of a batch.
 //!
-//! Order: runs come out in the order of their first packets, and a run never grows after a packet of its flow that could
-//! not join it. So the packets of one flow keep their order.
+//! The packets of a flow stay in order. Runs are output in the order of their first packets, and a run is
+//! closed as soon as a packet of its flow cannot join it.
 //!
-//! A packet with a wrong checksum joins nothing: GSO computes checksums anew and would make it a right one. One field may
-//! come out otherwise than it came in: senders that never fragment may give all packets one identification, and GSO
-//! counts it up. As in the kernel's GRO this is taken only with DF, where nobody looks at it (RFC 6864 §4.1).
+//! A packet with a bad checksum is never merged, because GSO recomputes checksums and would hide the error.
+//! Only the IPv4 Identification can change: senders that never fragment may use a constant value, whereas GSO
+//! increments it. As in the kernel's GRO, this is accepted only with DF, where the field is ignored
+//! (RFC 6864 §4.1).
 
 use std::ops::Range;
 
@@ -22,17 +25,18 @@ use super::vnet::{Kind, VnetHeader};
 use crate::checksum;
 use crate::ip::{self, ICMPV6, IPV4_HEADER, IPV6_HEADER, TCP, UDP};
 
-/// Packets that one large packet stands for at most. GSO for UDP took no more before Linux 6.10 (`UDP_MAX_SEGMENTS`).
+/// Maximum number of segments per GSO packet. This was the limit for UDP before Linux 6.10
+/// (`UDP_MAX_SEGMENTS`).
 pub const MAX_RUN: usize = 64;
-/// Packets that are held at most; then all are written and a new batch begins.
+/// Maximum number of packets per batch. When it is reached, all are written and a new batch begins.
 pub const CAPACITY: usize = 1024;
-/// Octets of a large packet at most: the length fields have no more.
+/// Maximum size of a GSO packet, limited by the 16-bit length fields.
 const MAX_LENGTH: usize = 65_535;
-/// Flows that may be open at once.
+/// Maximum number of flows with an open run.
 const FLOWS: usize = 1024;
-/// Places that a flow may take. If other flows have all of them, the run that began first gives way.
+/// Slots per hash bucket. If other flows occupy all of them, the oldest run is closed.
 const WAYS: usize = 4;
-/// No run, no piece.
+/// Index value that means "no run" or "no piece".
 const NONE: u16 = u16::MAX;
 
 const TCP_HEADER: usize = 20;
@@ -43,27 +47,28 @@ const PSH: u8 = 0x08;
 const ACK: u8 = 0x10;
 const UDP_HEADER: usize = 8;
 const UDP_CHECKSUM: usize = 6;
-/// One version and one length of an IPv4 header without options.
+/// The first byte (version and IHL) of an IPv4 header without options.
 const IPV4_PLAIN: u8 = 0x45;
 
-/// Where the parts of a packet are that may join others.
+/// The protocol and header lengths of a packet that can be coalesced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     kind: Kind,
-    /// Octets of the IP header.
+    /// Length of the IP header.
     pub ip: usize,
-    /// Octets of the IP and the TCP or UDP header.
+    /// Combined length of the IP header and the TCP or UDP header.
     headers: usize,
 }
 
-/// What a packet is to others of its flow.
+/// Classification of a packet for coalescing.
 #[derive(Clone, Copy, Debug)]
 pub enum Form {
-    /// It has ports in plain sight.
+    /// The TCP or UDP header directly follows a plain IP header.
     Flow(Layout),
     /// Neither TCP nor UDP.
     Other,
-    /// Part of a TCP or UDP flow, but which cannot be told at once: a fragment, options, extension headers.
+    /// The packet may belong to a TCP or UDP flow, but fragmentation, options or extension headers hide which
+    /// one.
     Hidden,
 }
 
@@ -79,58 +84,58 @@ struct Piece {
 #[derive(Clone, Copy, Debug)]
 struct Run {
     layout: Layout,
-    /// Where it is among the open ones, as long as it may grow.
+    /// The run's index in the table of open runs, while it can still grow.
     slot: usize,
     first: u16,
     last: u16,
     count: u16,
-    /// Octets of payload in each packet but the last.
+    /// Payload length of each packet but the last.
     segment: usize,
-    /// Octets of the large packet.
+    /// Total length of the GSO packet.
     length: usize,
-    /// Of TCP: the sequence number behind the last packet.
+    /// The TCP sequence number that the next packet must have.
     next_sequence: u32,
     /// FIN and PSH of the last packet.
     last_flags: u8,
-    /// All have the same IPv4 identification.
+    /// Whether all packets have the same IPv4 Identification.
     one_identification: bool,
-    /// The checksums of the first packet have been looked at and are right.
+    /// Whether the checksums of the first packet have been verified.
     verified: bool,
 }
 
-/// The runs of one batch. Allocates once.
+/// Collects the packets of one batch into runs. It allocates only on creation.
 #[derive(Debug)]
 pub struct Coalescer {
     tcp: bool,
     udp: bool,
-    /// By hash of the flow, [`WAYS`] each: its run that may still grow.
+    /// Hash table of the runs that can still grow, keyed by flow, with [`WAYS`] slots per bucket.
     open: [u16; FLOWS],
     runs: Vec<Run>,
     pieces: Vec<Piece>,
-    /// Runs, from the first, of which none grows any more.
+    /// Number of leading runs that can no longer grow.
     closed: usize,
-    /// Runs that have been taken out.
+    /// Number of runs that the caller has taken.
     taken: usize,
 }
 
-/// A packet to be written, large or single.
+/// A GSO packet or a single packet, ready to be written.
 #[derive(Debug)]
 pub struct Joined<'a> {
-    /// What to write in front of it.
+    /// The virtio-net header to write before the packet.
     pub header: VnetHeader,
-    /// How many packets it stands for.
+    /// Number of original packets that it contains.
     pub packets: usize,
     pieces: &'a [Piece],
     first: u16,
 }
 
 impl Joined<'_> {
-    /// Where it is, if it stands for itself alone.
+    /// Returns the packet's buffer range if nothing was merged into it.
     pub fn single(&self) -> Option<Range<usize>> {
         self.pieces().next().filter(|_| self.packets == 1)
     }
 
-    /// Where its octets are, in order.
+    /// Returns the buffer ranges that make up the packet, in order.
     pub fn pieces(&self) -> impl Iterator<Item = Range<usize>> {
         let piece = |at: u16| self.pieces.get(usize::from(at));
         std::iter::successors(piece(self.first), move |last| piece(last.next))
@@ -139,7 +144,7 @@ impl Joined<'_> {
 }
 
 impl Coalescer {
-    /// Joins the packets of the protocols of which the kernel takes large ones.
+    /// Creates a coalescer. `tcp` and `udp` select the protocols for which the kernel accepts GSO packets.
     pub fn new(tcp: bool, udp: bool) -> Self {
         Self {
             tcp,
@@ -152,20 +157,21 @@ impl Coalescer {
         }
     }
 
-    /// Whether everything must be taken out before more is added.
+    /// Returns whether the coalescer must be drained before another packet is added.
     pub fn is_full(&self) -> bool {
         self.pieces.len() >= CAPACITY
     }
 
-    /// How many packets, large and single, are to be taken out.
+    /// Returns the number of GSO and single packets that remain to be taken.
     pub fn waiting(&self) -> usize {
         self.runs.len() - self.taken
     }
 
-    /// Adds the IP packet at `place` in `octets`, without padding. `octets` is the same until everything is taken out again.
+    /// Adds the IP packet at `octets[place]`, which must not include padding. `octets` must be the same
+    /// buffer until the coalescer is drained.
     ///
     /// # Panics
-    /// If `place` is beyond `octets`, or those have 4 GiB or more.
+    /// If `place` is out of bounds, or `octets` is 4 GiB or larger.
     pub fn add(&mut self, octets: &[u8], place: Range<usize>) {
         debug_assert!(!self.is_full() && self.taken == 0);
         let packet = &octets[place.clone()];
@@ -200,8 +206,8 @@ impl Coalescer {
         self.begin(place, Run::new(packet, layout, slot));
     }
 
-    /// Takes out the next packet to be written and puts its header into `octets`, those of [`Coalescer::add`]. When none is
-    /// left the next batch can begin.
+    /// Takes the next packet to write, and finalizes its header in `octets`, the buffer passed to
+    /// [`Coalescer::add`]. After it returns `None`, the next batch can begin.
     pub fn take(&mut self, octets: &mut [u8]) -> Option<Joined<'_>> {
         let Some(run) = self.runs.get(self.taken) else {
             self.clear();
@@ -222,7 +228,7 @@ impl Coalescer {
         })
     }
 
-    /// Where the run of the packet's flow is if it may still grow, and else where it may be.
+    /// Returns the slot of the open run of the packet's flow, or the slot to use for a new run.
     fn place_of(&self, octets: &[u8], packet: &[u8], layout: Layout) -> usize {
         let first = first_place(packet, layout);
         let places = first..first + WAYS;
@@ -233,7 +239,7 @@ impl Coalescer {
                 run.is_of_flow(&octets[head.start as usize..head.end as usize], packet, layout)
             })
         };
-        // Else a free place, where NONE is and becomes 0, or that of the run that began first.
+        // Otherwise use a free slot (NONE wraps to 0), or the slot of the oldest run.
         places.clone().find(is_its).unwrap_or_else(|| {
             places
                 .min_by_key(|place| self.open[*place].wrapping_add(1))
@@ -241,7 +247,7 @@ impl Coalescer {
         })
     }
 
-    /// No run grows any more. The table is larger than a batch of few packets, so only what is in use is looked at.
+    /// Closes all runs. Clears only the slots in use, because the table is much larger than a small batch.
     fn close_all(&mut self) {
         for run in &self.runs[self.closed..] {
             self.open[run.slot] = NONE;
@@ -257,7 +263,7 @@ impl Coalescer {
         self.taken = 0;
     }
 
-    /// Whether others may join `packet`.
+    /// Returns whether later packets may be merged into `packet`.
     fn begins(&self, packet: &[u8], layout: Layout) -> bool {
         if layout.kind == Kind::Udp {
             return self.udp;
@@ -267,7 +273,7 @@ impl Coalescer {
         self.tcp && transport[12] & 0x0f == 0 && transport[TCP_FLAGS] == ACK
     }
 
-    /// Adds a packet that nothing joins.
+    /// Adds a packet that cannot be coalesced.
     fn single(&mut self, place: Range<usize>) {
         let layout = Layout {
             kind: Kind::Whole,
@@ -331,8 +337,8 @@ impl Run {
         same && key(head, layout) == key(packet, layout)
     }
 
-    /// Whether `packet` may come behind what is there. `head` is the first packet. The checksums, which are dear, come
-    /// last.
+    /// Returns whether `packet` can be appended to the run, whose first packet is `head`. The expensive
+    /// checksum tests come last.
     fn takes(&mut self, head: &[u8], packet: &[u8], layout: Layout) -> bool {
         let payload = packet.len() - layout.headers;
         let joins = layout == self.layout
@@ -347,7 +353,7 @@ impl Run {
         self.verified && is_right(packet, layout)
     }
 
-    /// Whether the IP headers are the same as far as they must be.
+    /// Returns whether the IP headers are compatible.
     fn follows_ip(&mut self, head: &[u8], packet: &[u8]) -> bool {
         if self.layout.ip == IPV6_HEADER {
             // Version, traffic class and flow label; next header, hop limit and addresses.
@@ -362,7 +368,7 @@ impl Run {
         same && ahead == if self.one_identification { 0 } else { self.count }
     }
 
-    /// Whether the TCP or UDP headers are the same as far as they must be.
+    /// Returns whether the TCP or UDP headers are compatible.
     fn follows_transport(&self, head: &[u8], packet: &[u8]) -> bool {
         let (before, after) = (&head[self.layout.ip..], &packet[self.layout.ip..]);
         if before[..4] != after[..4] {
@@ -380,7 +386,7 @@ impl Run {
             && sequence(packet, self.layout) == self.next_sequence
     }
 
-    /// Takes `packet`, which is the piece `at`.
+    /// Appends `packet`, whose piece index is `at`.
     fn grow(&mut self, packet: &[u8], at: u16) {
         let payload = packet.len() - self.layout.headers;
         self.last = at;
@@ -392,14 +398,14 @@ impl Run {
         }
     }
 
-    /// Whether nothing may come behind `last`.
+    /// Returns whether the run must end after `last`.
     fn is_complete(&self, last: &[u8]) -> bool {
         usize::from(self.count) == MAX_RUN
             || last.len() - self.layout.headers < self.segment
             || self.last_flags != 0
     }
 
-    /// Makes the header of the first packet that of the large one, whose checksum the kernel finishes.
+    /// Rewrites the first packet's header to cover the whole GSO packet. The kernel completes the checksum.
     fn finish(&self, head: &mut [u8]) -> VnetHeader {
         let Layout { kind, ip, headers } = self.layout;
         let transport_length = self.length - ip;
@@ -498,13 +504,13 @@ fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: Kind) -> Option<Layout> {
     (header >= least && packet.len() >= headers).then_some(Layout { kind, ip, headers })
 }
 
-/// Addresses and ports.
+/// Returns the flow key: addresses and ports.
 fn key(packet: &[u8], layout: Layout) -> &[u8] {
     let addresses = if layout.ip == IPV4_HEADER { 12 } else { 8 };
     &packet[addresses..layout.ip + 4]
 }
 
-/// The first of the [`WAYS`] places that the flow of `packet` may have: by addresses and ports.
+/// Hashes the flow key, and returns the first of the [`WAYS`] slots in its bucket.
 fn first_place(packet: &[u8], layout: Layout) -> usize {
     let mixed = key(packet, layout).chunks_exact(4).fold(0u64, |mixed, word| {
         let word = u32::from_ne_bytes([word[0], word[1], word[2], word[3]]);
@@ -513,8 +519,8 @@ fn first_place(packet: &[u8], layout: Layout) -> usize {
     (mixed >> 48) as usize % (FLOWS / WAYS) * WAYS
 }
 
-/// Whether the checksums are those that GSO would compute, and the length of UDP. Of the two forms of zero it writes 0, but
-/// in UDP 0xffff, as 0 means none there.
+/// Returns whether the checksums and the UDP length are exactly what GSO would compute. GSO writes a zero
+/// checksum as 0, except in UDP, where 0 means "no checksum" and it writes 0xffff.
 fn is_right(packet: &[u8], layout: Layout) -> bool {
     const NEGATIVE_ZERO: u16 = 0xffff;
     let Layout { kind, ip, .. } = layout;

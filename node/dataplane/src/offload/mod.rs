@@ -1,8 +1,7 @@
-//! Large packets that stand for many (segmentation and receive offload): what the kernel gives and takes instead of
-//! each packet by itself.
+//! Segmentation and receive offload (GSO and GRO), which exchanges many packets with the kernel as one.
 //!
-//! A large packet is one IP and TCP or UDP header with the payload of several packets of one flow behind it, all of the
-//! same size but the last. Pure: descriptors are the caller's.
+//! A GSO packet has one IP header and one TCP or UDP header, followed by the payloads of several packets of
+//! one flow. All payloads but the last have the same size. This module does no I/O.
 
 pub mod coalesce;
 pub mod split;

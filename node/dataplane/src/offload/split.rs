@@ -1,10 +1,10 @@
-//! From a large packet back to the packets that it stands for (RFC 9293 §3.1; RFC 768; RFC 791; RFC 8200 §3).
+//! Splits a GSO packet into its segments (RFC 9293 §3.1; RFC 768; RFC 791; RFC 8200 §3).
 //!
-//! Each packet gets headers of its own, written where the caller likes; its payload stays where it is. The TCP or UDP
-//! checksum reads the payload once: nothing else touches it.
+//! The headers of each segment are written to a buffer of the caller's choice, and the payload stays in
+//! place. The payload is read only once, for the TCP or UDP checksum.
 //!
-//! The large packet's checksum field holds the sum of the pseudo-header. Only the length in it differs from packet to
-//! packet, so that the addresses are not looked at again, and a routing header changes nothing.
+//! The GSO packet's checksum field holds the pseudo-header sum. Only the length in that sum differs between
+//! segments, so the addresses are not read again and an IPv6 Routing header needs no special handling.
 
 use std::ops::Range;
 
@@ -13,65 +13,65 @@ use crate::checksum;
 use crate::drop_reason::DropReason;
 use crate::ip::{self, IPV6_HEADER, TCP, UDP, View};
 
-/// Octets of the UDP header, and of a TCP header without options.
+/// Lengths of the UDP header and of a TCP header without options.
 const UDP_HEADER: usize = 8;
 const TCP_HEADER: usize = 20;
-/// Where in them the checksum is.
+/// Offsets of the checksum in the UDP and TCP headers.
 const UDP_CHECKSUM: usize = 6;
 const TCP_CHECKSUM: usize = 16;
-/// Where the flags of TCP are, and those that not all packets carry.
+/// Offset of the TCP flags, and the flags that only the first or last segment carries.
 const TCP_FLAGS: usize = 13;
 const FIN: u8 = 0x01;
 const PSH: u8 = 0x08;
 const CWR: u8 = 0x80;
 
-/// How a large packet is cut.
+/// Describes how a GSO packet is split into segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Split {
     ipv4: bool,
     udp: bool,
     /// Where the TCP or UDP header begins.
     transport: usize,
-    /// Octets of all headers.
+    /// Combined length of all headers.
     headers: usize,
-    /// Where the large packet ends.
+    /// Total length of the GSO packet.
     end: usize,
-    /// Octets of payload in each packet but the last.
+    /// Payload length of each segment but the last.
     segment: usize,
 }
 
 impl Split {
-    /// How `packet` is to be cut, as `header` says.
+    /// Determines how to split `packet` from its virtio-net `header`.
     ///
     /// # Errors
-    /// [`DropReason::MalformedIp`] if the two do not fit each other.
+    /// [`DropReason::MalformedIp`] if the header does not match the packet.
     pub fn new(header: &VnetHeader, packet: &[u8]) -> Result<Self, DropReason> {
         let view = View::parse(packet)?;
         shape(header, &packet[..view.length], &view).ok_or(DropReason::MalformedIp)
     }
 
-    /// For how many packets it stands.
+    /// Returns the number of segments.
     pub fn packets(&self) -> usize {
         (self.end - self.headers).div_ceil(self.segment).max(1)
     }
 
-    /// Octets of all of them.
+    /// Returns the total length of all segments, including their headers.
     pub fn octets(&self) -> usize {
         self.end - self.headers + self.packets() * self.headers
     }
 
-    /// Octets of the headers of each.
+    /// Returns the header length of each segment.
     pub fn headers(&self) -> usize {
         self.headers
     }
 
-    /// Octets of the largest.
+    /// Returns the length of the largest segment.
     pub fn largest(&self) -> usize {
         self.end.min(self.headers + self.segment)
     }
 
-    /// Writes the headers of packet `number`, counted from 0, to the start of `out`, and returns where in the large packet
-    /// its payload lies.
+    /// Writes the headers of segment `number` (from 0) to the start of `out`, and returns the range of its
+    /// payload in the GSO packet.
     pub fn write_headers(&self, packet: &[u8], number: usize, out: &mut [u8]) -> Range<usize> {
         let start = self.headers + number * self.segment;
         let payload = start..self.end.min(start + self.segment);
@@ -100,7 +100,8 @@ impl Split {
         payload
     }
 
-    /// The sum of the pseudo-header of a packet of `length` octets. `transport` still has that of the large one.
+    /// Returns the pseudo-header sum for a segment of `length` bytes. `transport` must still hold the GSO
+    /// packet's sum.
     fn pseudo_header(&self, transport: &[u8], length: usize) -> u32 {
         let at = self.checksum_at();
         let of_all = u16::from_be_bytes([transport[at], transport[at + 1]]);
@@ -109,7 +110,8 @@ impl Split {
         u32::from(of_all) + u32::from(less) + u32::from(more)
     }
 
-    /// CWR is for the first packet alone (RFC 3168 §6.1.2), FIN and PSH for the last.
+    /// Sets a segment's sequence number and flags. Only the first segment keeps CWR (RFC 3168 §6.1.2), and
+    /// only the last keeps FIN and PSH.
     fn set_tcp_fields(&self, transport: &mut [u8], number: usize, last: bool) {
         let [a, b, c, d] = [transport[4], transport[5], transport[6], transport[7]];
         let sequence = u32::from_be_bytes([a, b, c, d]).wrapping_add((number * self.segment) as u32);
@@ -166,10 +168,11 @@ fn shape(header: &VnetHeader, packet: &[u8], view: &View) -> Option<Split> {
     })
 }
 
-/// Finishes the checksum of a packet that stands for itself, if it needs that. `packet` is the IP packet without padding.
+/// Completes the partial checksum of a non-GSO packet, if `header` requests it. `packet` must not include
+/// padding.
 ///
 /// # Errors
-/// [`DropReason::MalformedIp`] if the checksum's place is not in it.
+/// [`DropReason::MalformedIp`] if the checksum field is outside the packet.
 pub fn finish_checksum(header: &VnetHeader, packet: &mut [u8]) -> Result<(), DropReason> {
     if !header.needs_checksum {
         return Ok(());
@@ -185,7 +188,7 @@ pub fn finish_checksum(header: &VnetHeader, packet: &mut [u8]) -> Result<(), Dro
     Ok(())
 }
 
-/// The checksum of a sum that is not folded yet. In UDP 0 would say that there is none (RFC 768).
+/// Folds and inverts a sum. For UDP, 0 is replaced by 0xffff because 0 means "no checksum" (RFC 768).
 fn inverted(sum: u32, udp: bool) -> u16 {
     let sum = (sum & 0xffff) + (sum >> 16);
     let checksum = !((sum & 0xffff) + (sum >> 16)) as u16;

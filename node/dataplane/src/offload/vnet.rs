@@ -1,6 +1,7 @@
-//! What a TUN queue says about a packet, in front of it (virtio 1.2 §5.1.6, `struct virtio_net_hdr`; in host order).
+//! The virtio-net header that precedes each packet on a TUN queue (virtio 1.2 §5.1.6,
+//! `struct virtio_net_hdr`, in host byte order).
 
-/// Octets of the header.
+/// Length of the header.
 pub const VNET_HEADER: usize = 10;
 
 const NEEDS_CHECKSUM: u8 = 1;
@@ -8,44 +9,45 @@ const GSO_NONE: u8 = 0;
 const GSO_TCP4: u8 = 1;
 const GSO_TCP6: u8 = 4;
 const GSO_UDP: u8 = 5;
-/// CWR may be set in the first packet alone (RFC 3168 §6.1.2).
+/// Only the first segment may have CWR set (RFC 3168 §6.1.2).
 const GSO_ECN: u8 = 0x80;
 
-/// For how many packets one stands.
+/// The GSO type of a packet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
-    /// For itself.
+    /// A single packet, without GSO.
     #[default]
     Whole,
-    /// For several TCP segments over IPv4.
+    /// Several TCP segments over IPv4.
     Tcp4,
-    /// For several TCP segments over IPv6.
+    /// Several TCP segments over IPv6.
     Tcp6,
-    /// For several UDP datagrams (`VIRTIO_NET_HDR_GSO_UDP_L4`).
+    /// Several UDP datagrams (`VIRTIO_NET_HDR_GSO_UDP_L4`).
     Udp,
 }
 
-/// The header, all lengths and offsets in octets from the start of the IP header.
+/// A decoded virtio-net header. Lengths and offsets are in bytes, from the start of the IP header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VnetHeader {
-    /// Whether it stands for several.
+    /// The GSO type.
     pub kind: Kind,
-    /// The TCP or UDP checksum holds the sum of the pseudo-header alone; what is behind `checksum_start` is to be added.
+    /// The TCP or UDP checksum holds only the pseudo-header sum. The data from `checksum_start` on must still
+    /// be added.
     pub needs_checksum: bool,
     /// The first packet carries CWR.
     pub ecn: bool,
-    /// Octets of the headers, a hint.
+    /// Length of the headers. This is only a hint.
     pub header_length: u16,
-    /// Octets of payload in each packet but the last; 0 for a whole one.
+    /// Payload length of each segment but the last, or 0 without GSO.
     pub segment: u16,
     /// Where the TCP or UDP header begins.
     pub checksum_start: u16,
-    /// Where in it the checksum is.
+    /// Offset of the checksum field from `checksum_start`.
     pub checksum_offset: u16,
 }
 
 impl VnetHeader {
-    /// Reads the header. `None` if it stands for several of a kind that nobody asked for.
+    /// Decodes the header. Returns `None` for a GSO type that Holdfast does not enable.
     pub fn decode(octets: [u8; VNET_HEADER]) -> Option<Self> {
         let word = |at: usize| u16::from_ne_bytes([octets[at], octets[at + 1]]);
         let kind = match octets[1] & !GSO_ECN {
@@ -66,7 +68,7 @@ impl VnetHeader {
         })
     }
 
-    /// The octets of the header.
+    /// Encodes the header.
     pub fn encode(self) -> [u8; VNET_HEADER] {
         let kind = match self.kind {
             Kind::Whole => GSO_NONE,

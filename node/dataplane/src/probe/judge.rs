@@ -23,25 +23,26 @@ const SUSPECT_LOSSES: u32 = 3;
 const SUSPECT_LOSSES_LATER: u32 = 8;
 /// Losses in [`Phase::Confirming`] that confirm a rate limit.
 const CONFIRMING_LOSSES: u32 = 2;
-/// Probes between two trials. A CPE with a large burst shows its limit late, but a lossy line should rarely be slowed.
+/// Minimum number of probes between two trials. A CPE with a large burst shows its limit late, but a lossy
+/// line should rarely be probed more slowly.
 const REST_FIRST: u16 = 64;
 const REST_LATER: u16 = 1_024;
 /// After this many probes, the last 64 of them answered, every loss is real. A token bucket would be empty by then.
 const TRUSTED_AFTER: u16 = 256;
 /// The longest time between the probes of a trial, and the longest that a CPE may need to answer again.
 const LIMIT_PERIOD_MAX_S: u32 = 60;
-/// The chance that random loss spares a whole trial.
+/// The accepted probability that a line with random loss loses no probe in a whole trial.
 const FALSE_PASS: f32 = 0.002;
 
 /// How a CPE treats probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Echoes {
-    /// It answers them, or nothing is known yet.
+    /// The CPE answers probes, or nothing is known yet.
     #[default]
     Normal,
-    /// It has never answered one.
+    /// The CPE has never answered a probe.
     Ignored,
-    /// It answers only a limited number per time.
+    /// The CPE answers probes only up to a rate limit.
     RateLimited,
 }
 
@@ -57,7 +58,7 @@ enum Phase {
     #[default]
     Unanswered,
     Watching,
-    /// `grace`: losses that are still forgiven before the first reply.
+    /// Probing at the slow rate. `grace` is the number of losses still tolerated before the first reply.
     Trial {
         needed: u8,
         grace: u8,
@@ -67,18 +68,18 @@ enum Phase {
     Limited,
 }
 
-/// See the module.
+/// The per-line state machine that separates real loss from echo rate limiting.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Judge {
     phase: Phase,
     /// Probes since the phase began.
     seen: u16,
-    /// A bit for each of the last ones; 1 is a loss.
+    /// One bit for each of the last 64 probes; 1 means lost.
     history: u64,
     held: Outcomes,
     /// The time between probes in a trial, and after a rate limit has been confirmed.
     slow_s: u8,
-    /// Probes that must pass before the next trial; 0 in the first window.
+    /// Number of probes to wait before the next trial; 0 in the first window.
     rest: u16,
 }
 
@@ -100,8 +101,8 @@ impl Judge {
         }
     }
 
-    /// Takes the outcome of the next probe, and returns the outcomes that can be reported now. `interval_s` is the normal
-    /// time between probes.
+    /// Records the outcome of the next probe, and returns the outcomes that can be reported now. `interval_s`
+    /// is the normal time between probes.
     pub(super) fn note(&mut self, is_lost: bool, interval_s: u16) -> Outcomes {
         if self.phase == Phase::Unanswered && is_lost {
             self.seen = self.seen.saturating_add(1);
@@ -130,7 +131,8 @@ impl Judge {
         }
     }
 
-    /// Takes the outcome of a probe that was sent at an earlier rate, and therefore proves nothing about the CPE.
+    /// Records the outcome of a probe that was sent at an earlier rate, and therefore proves nothing about
+    /// the CPE.
     pub(super) fn note_outdated(&mut self, is_lost: bool) {
         if !matches!(self.phase, Phase::Unanswered | Phase::Limited) {
             self.hold(is_lost);
@@ -153,7 +155,7 @@ impl Judge {
             0 if self.seen < WINDOW => return,
             0 => lost >= SUSPECT_LOSSES,
             rest if self.seen < rest => return,
-            // Only after a reply, so that an outage is measured at the full rate.
+            // Start a trial only after a reply, so that an outage is measured at the full rate.
             _ => lost >= SUSPECT_LOSSES_LATER && self.history & 1 == 0,
         };
         if is_suspect {

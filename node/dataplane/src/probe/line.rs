@@ -1,13 +1,15 @@
-//! The probes of one line that are in flight.
+//! Tracks the in-flight probes of one subscriber line, and matches replies to them.
 
 use std::time::Duration;
 
 use super::judge::Judge;
 use super::{Meter, Plan, Reply};
 
-/// Probes that can be in flight. A probe is judged this many visits after it was sent, so a later reply is a loss.
+/// Maximum number of probes in flight. A probe's outcome is final this many visits after it was sent, so a
+/// later reply is a loss.
 const IN_FLIGHT: usize = 4;
-/// Replies per second that one line may have passed to other nodes. A subscriber can forge any number.
+/// Maximum number of replies per second and line to forward to other nodes. A subscriber can forge any number
+/// of them.
 const PASSED_PER_SECOND: u8 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,20 +36,20 @@ struct Probe {
 /// What to do with an Echo-Reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It has been measured.
+    /// Nothing more: the round-trip time has been recorded.
     Measured,
-    /// Pass it to the node that sent the probe.
+    /// Forward the reply to the node that sent the probe.
     Pass(u32),
-    /// It answers a probe, but is late, repeated or forged.
+    /// Drop the reply, because it is late, repeated or forged.
     Stray,
-    /// It answers no probe, and is for the session's actor.
+    /// Pass the reply to the session's actor, because it does not answer a probe.
     Keepalive,
 }
 
-/// See the module.
+/// The probe state of one subscriber line.
 #[derive(Clone, Copy, Debug)]
 pub struct Line {
-    /// The newest first.
+    /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
     judge: Judge,
     /// Counts visits, from a value that differs between lines. Longer intervals are thus spread evenly too.
@@ -76,7 +78,8 @@ impl Line {
         }
     }
 
-    /// To be called once per second. Judges the oldest probe, and returns whether another one is due.
+    /// Finalizes the outcome of the oldest probe, and returns whether a new probe is due. Must be called once
+    /// per second.
     pub fn visit(&mut self, plan: Plan, meter: &Meter) -> bool {
         self.probes.rotate_right(1);
         let oldest = std::mem::take(&mut self.probes[0]);
@@ -89,7 +92,8 @@ impl Line {
             && self.idle >= self.judge.period_s().into()
     }
 
-    /// Takes the place of [`Self::visit`] if there is nothing to judge or to send, and returns whether it did. It needs no look at the session.
+    /// A cheap substitute for [`Self::visit`] that needs no session lookup. Returns `true` if no probe is in
+    /// flight or due, so that the full visit can be skipped.
     pub fn skip_visit(&mut self, plan: Plan) -> bool {
         let is_idle = plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == Outcome::None);
         if is_idle {
@@ -110,7 +114,7 @@ impl Line {
         self.next_id
     }
 
-    /// Takes an Echo-Reply that has arrived at this node.
+    /// Processes an Echo-Reply that has arrived at this node.
     pub fn receive(&mut self, now: Duration, reply: Reply, plan: Plan, meter: &Meter) -> Verdict {
         self.copies_data |= reply.sender == Some(plan.node);
         match reply.sender {
@@ -153,7 +157,8 @@ impl Line {
         self.probes = Default::default();
     }
 
-    /// Keeps the unanswered probes out of the loss figures, because their replies may get lost inside the cluster.
+    /// Excludes the unanswered probes from the loss statistics, because their replies may get lost inside the
+    /// cluster.
     pub fn excuse_probes(&mut self) {
         let awaited = self
             .probes

@@ -1,4 +1,5 @@
-//! The results of a session that have not been recorded yet. Its packet thread adds to them, and the recorder takes them.
+//! Accumulates a session's probe results until they are recorded. The packet thread adds to them, and the
+//! recorder takes them.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -10,7 +11,8 @@ const REPLY: u64 = 1 << 44;
 /// The time after which a reading has about a third of its weight in the trend, in seconds.
 const TREND_S: f32 = 200.0;
 
-/// See the module. The fields that each probe updates come first, side by side.
+/// Lock-free accumulators for one session's loss and latency. The fields that every probe updates come first,
+/// so that they are adjacent in memory.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub struct Meter {
@@ -27,7 +29,7 @@ pub struct Meter {
     trend: [AtomicU32; 4],
 }
 
-/// What has happened since the last reading. Arrays have the downstream direction first.
+/// Probe results and traffic since the last reading. Arrays have the downstream direction first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
     /// Probes with a known outcome. They are counted a few seconds later than their replies.
@@ -35,7 +37,7 @@ pub struct Reading {
     pub lost: u64,
     pub replies: u64,
     pub round_trip_sum_us: u64,
-    /// Both are 0 without replies.
+    /// The minimum and the maximum are 0 if there were no replies.
     pub round_trip_min_us: u64,
     pub round_trip_max_us: u64,
     pub echoes: Echoes,
@@ -72,7 +74,8 @@ impl Meter {
         self.echoes.store(echoes as u8, Relaxed);
     }
 
-    /// Adds a reading that covers so many seconds to the trend. Only the thread that takes the results may call this.
+    /// Adds a reading that covers `seconds` seconds to the trend. Only the thread that takes the results may
+    /// call this.
     pub fn remember(&self, reading: &Reading, seconds: u64) {
         let weight = TREND_S / (TREND_S + seconds as f32);
         let new = [
@@ -97,7 +100,8 @@ impl Meter {
         (probes >= 0.5).then(|| ((1e3 * lost / probes) as u32, (sum_us / replies) as u32))
     }
 
-    /// Takes the results. `totals` are the session's. Only one thread may call this.
+    /// Returns the results and resets them. `totals` are the session's traffic totals. Only one thread may
+    /// call this.
     pub fn take(&self, totals: &SessionTotals) -> Reading {
         let (timed, outcomes) = (self.replies.swap(0, Relaxed), self.outcomes.swap(0, Relaxed));
         let (replies, round_trip_sum_us) = (timed / REPLY, timed % REPLY);

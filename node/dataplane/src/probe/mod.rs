@@ -1,14 +1,17 @@
-//! Measures the loss and latency of each line with LCP Echo-Requests (RFC 1661 §5.8), called probes.
+//! Measures the loss and latency of each subscriber line with LCP Echo-Requests (RFC 1661 §5.8), called
+//! probes.
 //!
 //! ```text
 //!   | ff 03 c0 21 | Code 9 | Identifier | Length 12 | Magic-Number | ID of the sending node ^ MARK |
 //! ```
 //!
-//! The packet thread of a tunnel keeps a [`Line`] for each open session, and visits it once per second ([`Schedule`]).
-//! The [`Plan`] of the tunnel says whether this node sends probes. Results accumulate in the session's [`Meter`].
+//! A tunnel's packet thread keeps a [`Line`] for each open session, and visits it once per second
+//! ([`Schedule`]). The tunnel's [`Plan`] determines whether this node sends probes. Results accumulate in the
+//! session's [`Meter`].
 //!
-//! The send time stays on the node, so a CPE cannot falsify it, and a CPE that does not copy the data into its reply is
-//! measured too. The data only tells another node that receives the reply where to pass it.
+//! The send time is stored on the node, not in the probe. A CPE therefore cannot falsify it, and a CPE that
+//! does not echo the data can be measured too. The data only identifies the sender, so that another node can
+//! forward a reply to it.
 
 mod judge;
 mod line;
@@ -25,24 +28,26 @@ pub use schedule::Schedule;
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;
 
-/// Bytes of a probe's PPP frame. A Holdfast that switches the session would take a longer one for traffic, and never find
-/// the session idle.
+/// Length of a probe's PPP frame. A Holdfast node that switches the session would treat a longer frame as
+/// traffic, and never consider the session idle.
 pub const FRAME_BYTES: usize = 16;
 
-/// Keeps the zeros with which a CPE may pad its reply to a keepalive from looking like a usual node ID.
+/// XORed with the node ID, so that zero padding in a CPE's keepalive reply does not decode to a typical node
+/// ID.
 const MARK: u32 = u32::from_be_bytes(*b"HF\0\0");
 
-/// What this node does for the lines of one tunnel.
+/// This node's probe settings for the subscriber lines of one tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// This node's ID.
     pub node: u32,
-    /// Seconds between the probes of a line; 0: no probes.
+    /// Seconds between the probes of a line. 0 disables probing.
     pub interval_s: u16,
     /// Whether this node probes the sessions that are not sequenced. The owner probes the others.
     pub is_prober: bool,
-    /// Seconds between the replies of a line that are passed to its owner in place of keepalives; 0 on the owner. A CPE
-    /// that rate-limits echoes may drop the owner's keepalives because of the probes.
+    /// Interval in seconds at which a probe reply is also passed to the session's owner as a keepalive; 0 on
+    /// the owner. This is needed because probes can make a CPE that rate-limits echoes drop the owner's
+    /// keepalives.
     pub keepalive_s: u8,
 }
 
@@ -84,7 +89,8 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// `None` if the PPP frame is something else. The magic number is ignored, because CPEs answer with wrong ones.
+    /// Parses a PPP frame, and returns `None` unless it is an Echo-Reply. The magic number is ignored,
+    /// because some CPEs reply with a wrong one.
     pub fn parse(frame: &[u8]) -> Option<Self> {
         let frame = frame.strip_prefix(&ADDRESS_CONTROL).unwrap_or(frame);
         let packet = frame.strip_prefix(&PPP_LCP.to_be_bytes())?;

@@ -1,7 +1,8 @@
-//! Spreads the lines of one packet thread over each second.
+//! Spreads the probes of one packet thread evenly over each second.
 //!
-//! A line's IDs determine its slot, so its probes are a second apart whatever other sessions come and go. Within a slot
-//! the lines are ordered by tunnel, so that the probes for one LAC can leave in one system call.
+//! A line's IDs determine its time slot, so its probes stay a second apart when other sessions come and go.
+//! Within a slot the lines are ordered by tunnel, so that the probes for one LAC can be sent in one system
+//! call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,16 +14,16 @@ use super::Line;
 const SLOTS: u64 = 100;
 const SLOT_MS: u64 = 1_000 / SLOTS;
 
-/// See the module.
+/// A timer wheel that visits each subscriber line once per second.
 #[derive(Debug)]
 pub struct Schedule {
-    /// By slot << 32 | tunnel << 16 | session.
+    /// Keyed by `slot << 32 | tunnel << 16 | session`.
     lines: BTreeMap<u64, Line>,
     /// The slot in progress, counted since boot.
     tick: u64,
     /// The lowest IDs in that slot that have not been visited.
     next_ids: u64,
-    /// No visit is due before this tick. It spares the rounds in between a lookup.
+    /// No visit is due before this tick, so earlier loop iterations can skip the lookup.
     quiet_until: u64,
 }
 
@@ -53,7 +54,7 @@ impl Schedule {
         self.lines.get_mut(&key(ids))
     }
 
-    /// Whether [`Self::next_due`] may have a line. To be called in every round.
+    /// Returns whether [`Self::next_due`] may return a line. Must be called in every loop iteration.
     pub fn is_due(&mut self, now: Duration) -> bool {
         let is_due = tick(now) >= self.quiet_until;
         // Otherwise a line that is added to a slot which has passed would be due at once.
@@ -97,7 +98,7 @@ impl Schedule {
         self.lines.values_mut().for_each(Line::forget_probes);
     }
 
-    /// Leaves out the next visit of every line.
+    /// Skips the next visit of every line.
     pub fn skip_second(&mut self, now: Duration) {
         (self.tick, self.next_ids) = (tick(now) + SLOTS, 0);
     }

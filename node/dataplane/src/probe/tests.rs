@@ -15,7 +15,8 @@ const PLAN: Plan = Plan {
 };
 const MS: Duration = Duration::from_millis(1);
 
-/// A line with a CPE. The CPE gets the time in milliseconds, and returns the delay of its reply, if there is one.
+/// A probed line with a simulated CPE. The CPE is a closure that gets the time in milliseconds and returns
+/// the delay of its reply, if any.
 struct Bench {
     line: Line,
     meter: Meter,
@@ -54,7 +55,7 @@ impl Bench {
     }
 }
 
-/// Numbers below 100 from a seed.
+/// Returns a seeded generator of pseudo-random numbers below 100.
 fn dice(mut seed: u64) -> impl FnMut() -> u64 {
     move || {
         seed = seed

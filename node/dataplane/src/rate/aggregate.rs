@@ -1,23 +1,25 @@
-//! What the packet path does for aggregate rates: it counts their bytes, and holds each session to its share.
+//! The packet path's part of aggregate rate limits: counts each aggregate's bytes, and limits each session to
+//! its share.
 //!
-//! An aggregate has no queue and no bucket. It has a *level*, which is the rate that a session may have per unit of its weight.
-//! A thread of the daemon adjusts the level until the sum fits. `docs/design/shaping.md` explains why.
+//! An aggregate has no queue and no bucket. It has a *level*, which is the rate that a session may have per
+//! unit of its weight. A thread of the daemon adjusts the level until the sum fits. `docs/design/shaping.md`
+//! explains why.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::limit::STEPS_A_SECOND;
 use crate::ledger::CacheLine;
 
-/// Aggregates have the numbers from 1 to this one.
+/// The highest aggregate number. Numbers start at 1.
 pub const AGGREGATES_MAX: usize = u8::MAX as usize;
 const NUMBERS: usize = AGGREGATES_MAX + 1;
-/// In an aggregate's settings, the word behind those of the two directions.
+/// Index of the per-packet overhead in an aggregate's settings, after the levels of the two directions.
 const OVERHEAD: usize = 2;
 /// In an aggregate's counters, the first of the two words for [`Carried::held`].
 const HELD: usize = 2;
 const WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
-/// Of a packet.
+/// The direction of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the subscriber.
@@ -27,16 +29,16 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// In the order of their indexes.
+    /// Both directions, in index order.
     pub const BOTH: [Self; 2] = [Self::Up, Self::Down];
 }
 
 /// The aggregates of a session. Mirrors `struct membership` of `node/bpf/fast.h`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
-    /// 0 is none.
+    /// The aggregate numbers. 0 marks an unused entry.
     pub numbers: [u8; 3],
-    /// At least 1 if there is a number.
+    /// The session's weight. At least 1 if the session is in any aggregate.
     pub weight: u8,
 }
 
@@ -51,7 +53,7 @@ impl Membership {
         self.numbers.into_iter().filter(|number| *number != 0)
     }
 
-    /// As the XDP program reads it.
+    /// Packs the membership in the format that the XDP program reads.
     pub fn packed(self) -> u32 {
         let [first, second, third] = self.numbers;
         u32::from_ne_bytes([first, second, third, self.weight])
@@ -66,23 +68,23 @@ impl Membership {
 /// The bytes of one aggregate in one direction, since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Carried {
-    /// With the aggregate's overhead for each packet.
+    /// All bytes, including the aggregate's per-packet overhead.
     pub all: u64,
-    /// The part of sessions that this aggregate was holding back.
+    /// The bytes of packets that were delayed because of this aggregate.
     pub held: u64,
 }
 
 /// The levels and the counters of a node's packet threads.
 #[derive(Debug)]
 pub struct Aggregates {
-    /// By number: the level of each direction in bit/s, where 0 limits nothing, and the overhead.
+    /// Per aggregate: the level of each direction in bit/s (0 means unlimited), and the overhead.
     settings: Box<[CacheLine]>,
-    /// By shard and number. Each line has one writer.
+    /// One cache line per shard and aggregate, each with a single writer.
     counters: Box<[CacheLine]>,
 }
 
 impl Aggregates {
-    /// With no level set.
+    /// Creates the state with all aggregates unlimited.
     pub fn new(shards: usize) -> Self {
         let lines = |count| (0..count).map(|_| CacheLine::default()).collect();
         Self {
@@ -98,7 +100,7 @@ impl Aggregates {
         words[OVERHEAD].store(overhead.into(), Relaxed);
     }
 
-    /// Of all shards.
+    /// Returns an aggregate's byte counts, summed over all shards.
     pub fn carried(&self, number: u8, direction: Direction) -> Carried {
         let lines = || self.counters.iter().skip(number.into()).step_by(NUMBERS);
         let sum = |first: usize| {
@@ -145,26 +147,27 @@ impl Aggregates {
     }
 }
 
-/// The same for the XDP program: its maps `levels` and `aggregated`. It holds no packet back, so it counts only all bytes.
+/// The aggregate levels and counters of the XDP program: its maps `levels` and `aggregated`. The program
+/// never delays packets, so it counts only total bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct FastAggregates {
-    /// [`Self::SETTINGS_LINES`] lines.
+    /// The `levels` map, of [`Self::SETTINGS_LINES`] cache lines.
     pub settings: &'static [CacheLine],
-    /// [`Self::COUNTERS_LINES`] lines.
+    /// The `aggregated` map, of [`Self::COUNTERS_LINES`] cache lines.
     pub counters: &'static [CacheLine],
 }
 
 impl FastAggregates {
-    /// One for each number.
+    /// Size of the settings: one cache line per aggregate.
     pub const SETTINGS_LINES: usize = NUMBERS;
-    /// A word for each CPU, number and direction.
+    /// Size of the counters in cache lines: one word per CPU, aggregate and direction.
     pub const COUNTERS_LINES: usize = Self::CPUS * NUMBERS * 2 / WORDS;
-    /// Further CPUs share these counters.
+    /// Number of per-CPU counter sets. Additional CPUs share them.
     const CPUS: usize = 64;
-    /// A price is for 2 to the power of this many bytes.
+    /// A level is stored as the cost of `1 << PRICE_SHIFT` bytes, in virtual clock steps.
     const PRICE_SHIFT: u32 = 16;
 
-    /// As [`Aggregates::set`].
+    /// Like [`Aggregates::set`], for the XDP program.
     pub fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
         let CacheLine(words) = &self.settings[usize::from(number)];
         let price = ((8 * STEPS_A_SECOND) << Self::PRICE_SHIFT).checked_div(level);
@@ -172,7 +175,7 @@ impl FastAggregates {
         words[OVERHEAD].store(overhead.into(), Relaxed);
     }
 
-    /// As [`Carried::all`].
+    /// Returns an aggregate's total bytes on the fast path. See [`Carried::all`].
     pub fn carried(&self, number: u8, direction: Direction) -> u64 {
         let words = (0..Self::CPUS)
             .map(|cpu| self.counter((cpu * NUMBERS + usize::from(number)) * 2 + direction as usize));

@@ -1,10 +1,11 @@
-//! Room for packets that wait, taken once for a shard: a packet is copied here and out of here, and nothing is allocated in between.
+//! Preallocated buffers for the packets that a shaper queues. Packets are copied in and out, so queueing
+//! never allocates.
 
 use std::time::Duration;
 
 use crate::slab::NONE;
 
-/// Bytes of a slot. A longer packet does not wait: it is dropped if it may not pass.
+/// Size of a slot in bytes. A longer packet cannot be queued, and is dropped if it exceeds the rate limit.
 pub const SLOT_BYTES: usize = 2_048;
 
 /// A list of packets, oldest first.
@@ -31,7 +32,7 @@ struct PacketSlot {
     since: Duration,
 }
 
-/// See the module.
+/// A pool of fixed-size packet slots, which are linked into lists.
 #[derive(Debug, Default)]
 pub(super) struct Arena {
     octets: Vec<u8>,
@@ -40,7 +41,7 @@ pub(super) struct Arena {
 }
 
 impl Arena {
-    /// Takes the room of `slots` packets. The kernel gives the memory as far as it is used.
+    /// Allocates space for `slots` packets. The kernel commits the pages only when they are used.
     pub(super) fn new(slots: u32) -> Self {
         Self {
             octets: vec![0; slots as usize * SLOT_BYTES],
@@ -54,7 +55,7 @@ impl Arena {
         self.free.len() as u32
     }
 
-    /// Puts a packet at the end of a list; whether there was room.
+    /// Appends a packet to `list`. Returns `false` if no slot is free or the packet is too long.
     pub(super) fn push(&mut self, list: &mut List, packet: &[u8], since: Duration) -> bool {
         let length = packet.len();
         let Some(at) = (length <= SLOT_BYTES).then(|| self.free.pop()).flatten() else {
@@ -75,7 +76,8 @@ impl Arena {
         true
     }
 
-    /// Takes the oldest packet of a list out, to where `to` copies it, and says how long it is and since when it waited.
+    /// Removes the oldest packet of `list` and passes it to `to`. Returns its length and the time at which it
+    /// was queued.
     pub(super) fn pop(&mut self, list: &mut List, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {
         let at = list.head;
         let place = *self.slots.get(at as usize)?;

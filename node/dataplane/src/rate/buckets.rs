@@ -1,4 +1,4 @@
-//! The two buckets of a session, and its part in aggregates.
+//! The upstream and downstream token buckets of a session, and its membership in aggregates.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -7,7 +7,7 @@ use super::aggregate::{Aggregates, Direction, Membership};
 use super::limit::{Bucket, Limit, Limits};
 use super::shaper::Rate;
 
-/// Of one session, shared by all shards.
+/// The rate limit state of one session, shared by all shards.
 #[derive(Debug, Default)]
 pub struct Buckets {
     /// From the subscriber.
@@ -20,7 +20,8 @@ pub struct Buckets {
 }
 
 impl Buckets {
-    /// New limits. A rate that changes begins with a whole burst, because the debt from a low rate could take long to pay.
+    /// Applies new limits. A changed rate starts with a full burst, because a deficit built up at a low rate
+    /// could take long to clear.
     pub fn set(&self, limits: &Limits) {
         self.up.set(limits.up);
         self.down.set(limits.down);
@@ -28,17 +29,18 @@ impl Buckets {
         self.is_policed.store(limits.is_policed, Relaxed);
     }
 
-    /// As last set.
+    /// Returns whether the fast path drops excess traffic instead of having it queued.
     pub fn is_policed(&self) -> bool {
         self.is_policed.load(Relaxed)
     }
 
-    /// As last set.
+    /// Returns the aggregates that the session belongs to.
     pub fn membership(&self) -> Membership {
         Membership::unpacked(self.membership.load(Relaxed))
     }
 
-    /// The limit that applies now, which is the lowest of the session's own and its shares, with its bucket.
+    /// Returns the effective limit and its bucket. That limit is the lowest of the session's own and its
+    /// shares of aggregates.
     pub fn rate(&self, direction: Direction) -> Option<Rate<'_>> {
         let bucket = self.bucket(direction);
         let own = bucket.limit()?;

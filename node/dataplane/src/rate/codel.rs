@@ -1,12 +1,12 @@
-//! Controlled delay (RFC 8289): decides when a flow has a standing queue, and must be told to slow down.
+//! CoDel (RFC 8289): detects a standing queue in a flow, and decides when to drop or mark a packet.
 
 use std::time::Duration;
 
-/// How long packets may wait, unless two of full size take longer at the rate.
+/// The target queue delay. It is raised if two full-size packets take longer at the session's rate.
 pub(super) const TARGET: Duration = Duration::from_millis(5);
-/// For how long they may wait longer than that, before the first is dropped.
+/// How long the delay may stay above the target before the first drop.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// A queue of so many octets is none: one packet of full size.
+/// Nothing is dropped while the backlog is at most one full-size packet.
 const LEAST_OCTETS: usize = 1_514;
 
 /// The state of one flow.
@@ -19,7 +19,8 @@ pub(super) struct Codel {
 }
 
 impl Codel {
-    /// Whether to drop or mark the packet that comes out of the queue after it has waited for `sojourn`; `left` octets wait behind it.
+    /// Returns whether to drop or mark a dequeued packet that has waited for `sojourn`. `left` is the
+    /// remaining backlog in bytes.
     pub(super) fn drops(&mut self, now: Duration, sojourn: Duration, left: usize, target: Duration) -> bool {
         let interval = INTERVAL.max(target);
         let late = self.is_late_for_long(now, sojourn, left, target, interval);

@@ -11,21 +11,23 @@ const VOICE: [u8; 2] = [46 << 2, 44 << 2];
 /// Why a packet may bypass the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// It is small.
+    /// The packet is small.
     Small,
-    /// Its DSCP is that of voice.
+    /// The packet has a voice DSCP.
     Voice,
 }
 
 impl Priority {
-    /// Of a switched PPP frame. Control protocols rank as voice, so that a full aggregate does not end sessions.
+    /// Returns the priority of a tunnel-switched PPP frame. Control protocols rank as voice, so that a full
+    /// aggregate does not end sessions.
     pub fn of_frame(frame: &[u8]) -> Option<Self> {
         let protocol = frame.strip_prefix(&[0xff, 3]).unwrap_or(frame).first();
         let is_control = protocol.is_some_and(|first| *first >= 0x80 && first % 2 == 0);
         (frame.len() <= SMALL_BYTES).then_some(if is_control { Self::Voice } else { Self::Small })
     }
 
-    /// The DSCP of TCP is ignored: TCP would grow until it has the whole priority allowance.
+    /// Returns the priority of an IP packet. The DSCP of TCP is ignored, because TCP would grow until it used
+    /// the whole priority allowance.
     pub(super) fn of(view: &View) -> Option<Self> {
         if VOICE.contains(&view.dscp_bits) && view.protocol != TCP {
             return Some(Self::Voice);

@@ -1,4 +1,4 @@
-//! Rates, and how much of them is left: a virtual clock a direction (GCRA, ITU-T I.371).
+//! Rate limits and token buckets. Each bucket is implemented as a virtual clock (GCRA, ITU-T I.371).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -10,59 +10,63 @@ use super::aggregate::Membership;
 use super::flow::Priority;
 use super::line::{Line, Overhead};
 
-/// The highest rate there is, bit/s; above it nothing is limited.
+/// The highest supported rate in bit/s. A higher rate means unlimited.
 pub const RATE_MAX: u64 = 400_000_000_000;
-/// Steps of the virtual clock in one nanosecond: at 10 Gbit/s the smallest packet takes 500 of them.
+/// Virtual clock steps per nanosecond. At 10 Gbit/s, the smallest packet costs 500 steps.
 const STEPS: u64 = 16;
 pub(super) const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
-/// The default burst. A line that is barely faster than the rate needs many times this long to work off a burst, in a queue
-/// that does not isolate flows.
+/// The default burst. It is short because a line that is barely faster than the rate takes many times as long
+/// to drain a burst, from a queue without flow isolation.
 const BURST: Duration = Duration::from_millis(10);
-/// The default burst where nothing is queued. It takes the place of the queue, without which TCP stays far below the rate.
+/// The default burst for policing. It substitutes for a queue; without either, TCP stays far below the rate.
 const POLICED_BURST: Duration = Duration::from_millis(125);
-/// The same for a subscriber. One TCP flow needs this much to make up for the time after a loss, at some hundred Mbit/s.
+/// The default burst for a policed subscriber. At a few hundred Mbit/s, a single TCP flow needs this much to
+/// catch up after a loss.
 const SUBSCRIBER_POLICED_BURST: Duration = Duration::from_millis(250);
-/// And not shorter than this, octets: the packet that goes beyond it comes on top.
+/// Minimum default burst in bytes. One more packet may exceed the burst.
 const BURST_MIN: u64 = 800;
-/// Shards look at the clock once a batch, and wait in steps of a millisecond: a shorter burst would cost them rate.
+/// Minimum burst duration. Shards read the clock once per batch and sleep in whole milliseconds, so a shorter
+/// burst would reduce throughput.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
-/// A year, in steps: beyond it a burst is none.
+/// Maximum burst: one year, in steps.
 const BURST_STEPS_MAX: u64 = 365 * 86_400 * STEPS_A_SECOND;
 /// A policer reserves the last part of the burst for frames of at most this many bytes.
 const POLICED_SMALL: usize = 200;
-/// That part is the burst divided by this.
+/// The part reserved for small frames is the burst divided by this.
 const FOR_SMALL: u64 = 8;
 /// Packets that bypass the queue get at most the rate divided by this.
 const PRIORITY_SHARE: u64 = 4;
-/// The burst of those packets, at their share of the rate. Voice has twice as much, so other small packets cannot crowd it out.
+/// The burst of packets that bypass the queue, at their share of the rate. Voice has twice as much, so other
+/// small packets cannot crowd it out.
 const PRIORITY_BURST: Duration = Duration::from_millis(20);
 /// The size of a full IP packet over PPPoE.
 const FULL_PACKET: usize = 1_492;
 
-/// One direction of a session.
+/// The rate limit for one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// bit/s, 1 to [`RATE_MAX`].
+    /// The rate in bit/s, from 1 to [`RATE_MAX`].
     rate: u64,
     /// How far the virtual clock may be ahead, in steps.
     burst: u64,
     overhead: Overhead,
 }
 
-/// A limit as the fast path reckons with it, which has neither floating point nor wide products.
+/// A rate limit in fixed-point form for the XDP program, which has neither floating point nor wide
+/// multiplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tariff {
-    /// What `1 << shift` octets take, in steps.
+    /// The cost of `1 << shift` bytes, in virtual clock steps.
     pub price: u32,
-    /// At most 63.
+    /// The fixed-point scale of `price`, at most 63.
     pub shift: u8,
-    /// The burst in units of 65,536 steps, some microseconds. It has 30 bits.
+    /// The burst as a 30-bit value, in units of 65,536 steps (about 4 microseconds).
     pub burst: u32,
-    /// `overhead` and `weight` of `struct way`.
+    /// The fields `overhead` and `weight` of the XDP flow entry.
     pub overhead: [u8; 2],
 }
 
-/// Both directions; absent: unlimited.
+/// The rate limits of a session in both directions. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// From the subscriber.
@@ -76,7 +80,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Rates in bit/s, 0: unlimited; bursts in bytes, 0: the default.
+    /// Creates limits from `(rate, burst)` pairs. Rates are in bit/s, and 0 means unlimited. Bursts are in
+    /// bytes, and 0 selects the default.
     pub fn new(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
             up: Limit::new(up.0, up.1),
@@ -85,7 +90,7 @@ impl Limits {
         }
     }
 
-    /// The same for a session whose excess is dropped instead of queued.
+    /// Like [`Self::new`], for a session whose excess traffic is dropped instead of queued.
     pub fn policed(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
             up: Limit::with_default(up.0, up.1, POLICED_BURST),
@@ -129,19 +134,20 @@ impl Limits {
         }
     }
 
-    /// Whether there is none.
+    /// Returns whether no limit applies in either direction.
     pub fn is_unlimited(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl Limit {
-    /// `None` if the rate, bit/s, limits nothing. The burst is in bytes, and 0 selects the default.
+    /// Creates a limit, or returns `None` if `rate` (bit/s) means unlimited. The burst is in bytes, and 0
+    /// selects the default.
     pub fn new(rate: u64, burst: u32) -> Option<Self> {
         Self::with_default(rate, burst, BURST)
     }
 
-    /// The same for a session that must also stay within its line, if there is one.
+    /// Like [`Self::new`], but also limits the session to the rate of its access line, if that is given.
     pub fn on_line(rate: u64, burst: u32, line: Option<Line>) -> Option<Self> {
         let (rate, overhead) = line.map_or((rate, Overhead::default()), |line| line.with_fixed(rate));
         Self::new(rate, burst).map(|limit| Self { overhead, ..limit })
@@ -180,7 +186,7 @@ impl Limit {
         })
     }
 
-    /// How long so many octets take.
+    /// Returns how long it takes to send `octets` bytes at this rate.
     pub fn time_of(&self, octets: usize) -> Duration {
         Duration::from_nanos(self.cost(octets) / STEPS)
     }
@@ -190,12 +196,13 @@ impl Limit {
         (self.rate / 8 * time.as_millis() as u64 / 1_000) as usize
     }
 
-    /// `None`: it is slower than 30 bit/s, or has a burst of more than an hour.
+    /// Converts the limit for the XDP program. Returns `None` if the rate is below 30 bit/s or the burst
+    /// exceeds about an hour.
     pub fn tariff(&self) -> Option<Tariff> {
         const SHIFT_MAX: u32 = 63;
         const BURST_SHIFT: u32 = 16;
         let exact = ((8 * u128::from(STEPS_A_SECOND)) << SHIFT_MAX) / u128::from(self.rate);
-        // As many of its first digits as there is room for.
+        // Keep the 32 most significant bits.
         let excess = u128::BITS - exact.leading_zeros() - u32::BITS;
         Some(Tariff {
             price: (exact >> excess) as u32,
@@ -217,22 +224,24 @@ impl Limit {
         self.cost_of_charged(self.overhead.charged(bytes))
     }
 
-    /// The product overflows only beyond 100 MB.
+    /// Returns the cost in steps of `bytes` bytes that already include the overhead. The product overflows
+    /// only beyond 100 MB.
     fn cost_of_charged(&self, bytes: usize) -> u64 {
         (bytes as u64 * 8 * STEPS_A_SECOND / self.rate).max(1)
     }
 }
 
-/// A limit and how much of it is used up.
+/// A lock-free token bucket with its limit.
 #[derive(Debug, Default)]
 pub struct Bucket {
-    /// When, by a clock that goes on with each packet as long as the packet takes at the rate, the last packet will have passed.
+    /// The virtual clock (GCRA's theoretical arrival time). Each packet advances it by its transmission time
+    /// at the rate.
     until: AtomicU64,
-    /// The same while the fast path has packets pay too: the clock that it looks at.
+    /// The virtual clock in the XDP map, which replaces `until` while the fast path also charges this bucket.
     elsewhere: ArcSwapOption<&'static AtomicU64>,
-    /// The same as `until`, for the packets that bypass the queue.
+    /// A separate virtual clock for the packets that bypass the queue.
     priority_until: AtomicU64,
-    /// [`Limit::packed`]; 0: no limit.
+    /// The value of [`Limit::packed`], or 0 for unlimited.
     rate: AtomicU64,
     burst: AtomicU64,
 }
@@ -241,7 +250,7 @@ impl Bucket {
     pub(super) fn set(&self, limit: Option<Limit>) {
         let (rate, burst) = limit.map_or((0, 0), |limit| (limit.packed(), limit.burst));
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
-        // Each shard sets the same ones.
+        // Every shard sets the same limit, so reset the clocks only on a real change.
         if before != (rate, burst) {
             self.until().store(0, Relaxed);
             self.priority_until.store(0, Relaxed);
@@ -252,7 +261,7 @@ impl Bucket {
         self.elsewhere.load().as_deref().copied().unwrap_or(&self.until)
     }
 
-    /// Goes on by another clock, if there is a limit.
+    /// Moves the bucket's state to `clock`, which the XDP program shares. Does nothing without a limit.
     pub fn share(&self, clock: &'static AtomicU64) {
         if self.limit().is_none() {
             return;
@@ -261,7 +270,7 @@ impl Bucket {
         self.elsewhere.store(Some(Arc::new(clock)));
     }
 
-    /// Goes on by its own again, if it went by this one.
+    /// Moves the bucket's state back from `clock`, if that is the clock in use.
     pub fn keep(&self, clock: &'static AtomicU64) {
         if std::ptr::eq(self.until(), clock) {
             self.until.store(clock.load(Relaxed), Relaxed);
@@ -269,7 +278,8 @@ impl Bucket {
         }
     }
 
-    /// As last set. While it is being set the burst may be that of the other one, for a packet or two.
+    /// Returns the current limit. During an update, a packet or two may see a mix of the old and new rate and
+    /// burst.
     pub fn limit(&self) -> Option<Limit> {
         let (packed, burst) = (self.rate.load(Relaxed), self.burst.load(Relaxed));
         let [.., bytes, weight] = packed.to_be_bytes();
@@ -281,12 +291,12 @@ impl Bucket {
         })
     }
 
-    /// Charges a packet if the limit lets it pass at `now`, since boot.
+    /// Charges a packet and returns `true` if the limit allows it at `now` (time since boot).
     pub fn take(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
         advance(self.until(), now, limit.burst, limit.cost(bytes))
     }
 
-    /// The same where nothing is queued, which reserves the last part of the burst for small frames.
+    /// Like [`Self::take`], for policing. The last part of the burst is reserved for small frames.
     pub fn police(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
         let reserved = if bytes <= POLICED_SMALL {
             0
@@ -314,7 +324,8 @@ impl Bucket {
         passes
     }
 
-    /// Charges `bytes` in packets of `largest` and a rest, if the burst has room for all of them.
+    /// Charges `bytes` bytes, split into packets of at most `largest` bytes, if all of them fit into the
+    /// burst.
     pub fn take_all(&self, limit: &Limit, now: Duration, bytes: usize, largest: usize) -> bool {
         let charged = |bytes| {
             if bytes == 0 {
@@ -333,12 +344,13 @@ impl Bucket {
             .is_ok()
     }
 
-    /// Charges a packet that passes in any case.
+    /// Charges a packet unconditionally.
     pub(super) fn charge(&self, limit: &Limit, now: Duration, bytes: usize) {
         advance(self.until(), now, u64::MAX, limit.cost(bytes));
     }
 
-    /// Whether packets have to wait. The margin covers the time between two turns of a packet thread.
+    /// Returns whether packets have to wait. The margin covers the time between two iterations of a packet
+    /// thread.
     pub fn is_exhausted(&self, limit: &Limit, now: Duration) -> bool {
         !self.wait(limit, now.saturating_sub(BURST_TIME_MIN / 2)).is_zero()
     }
@@ -348,7 +360,7 @@ impl Bucket {
         self.until().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
     }
 
-    /// How long until a packet may pass; zero: now.
+    /// Returns the time until the next packet may pass, which can be zero.
     pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
         let ahead = self.until().load(Relaxed).saturating_sub(steps(now));
         Duration::from_nanos(ahead.saturating_sub(limit.burst).div_ceil(STEPS))
@@ -371,7 +383,7 @@ mod tests {
     use super::*;
     use crate::rate::Buckets;
 
-    /// Octets that pass in 10 s when more is offered, looked at once a millisecond.
+    /// Returns the bytes that pass in 10 s of overload, polling once per millisecond.
     fn passed(bucket: &Bucket, limit: &Limit, from: Duration, octets: usize) -> u64 {
         let mut passed = 0;
         for millisecond in 0..10_000 {
@@ -407,7 +419,7 @@ mod tests {
                     (0.97..1.03).contains(&ratio),
                     "{rate} bit/s, {octets} octets: {ratio}"
                 );
-                // The burst at the beginning aside it is exact.
+                // After the initial burst, the rate is exact.
                 let bucket = Bucket::default();
                 self::passed(&bucket, &limit, Duration::from_secs(5), octets);
                 let steady = self::passed(&bucket, &limit, Duration::from_secs(15), octets);

@@ -1,4 +1,4 @@
-//! What a packet costs on an access line, where it has more headers than at the LNS.
+//! Accounts for the per-packet overhead of an access line (Ethernet, PTM or ATM) in rate limits.
 
 /// The largest overhead per packet, in bytes.
 pub const OVERHEAD_MAX: u8 = 127;
@@ -12,7 +12,7 @@ const WEIGHTS: u64 = 256;
 /// How a line carries frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {
-    /// As they are.
+    /// Without additional encoding overhead.
     Ethernet,
     /// With one more byte for each 64 (VDSL2 and G.fast).
     Ptm,
@@ -20,19 +20,20 @@ pub enum Medium {
     Atm,
 }
 
-/// The part of a line that one direction of a session may use.
+/// The rate and framing of an access line, for one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// In bit/s on the medium.
+    /// The usable rate in bit/s on the medium.
     pub rate: u64,
-    /// See there.
+    /// The line's framing.
     pub medium: Medium,
     /// Bytes that the line adds to each IP packet, at most [`OVERHEAD_MAX`].
     pub overhead: u8,
 }
 
 impl Line {
-    /// The rate and the overhead of one bucket that holds both this line and `fixed`, a rate of IP packets (0: none).
+    /// Returns the rate and overhead for a single bucket that enforces both this line's rate and `fixed`, an
+    /// IP-level rate (0 for none).
     pub(super) fn with_fixed(&self, fixed: u64) -> (u64, Overhead) {
         let (payload, of, in_cells) = match self.medium {
             Medium::Ethernet => (1, 1, 0),
@@ -49,18 +50,20 @@ impl Line {
     }
 }
 
-/// Lets a bucket charge each packet what it costs at the fixed rate or on the line, whichever is more. It has two bytes, because
-/// the XDP program's entry has no more room. `cost_of` in `node/bpf/limits.h` does the same calculation.
+/// Lets a bucket charge each packet its cost at the fixed rate or on the line, whichever is higher. It takes
+/// only two bytes, because the XDP flow entry has no more space. `cost_of` in `node/bpf/limits.h` does the
+/// same calculation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Overhead {
-    /// Per packet, perhaps with [`IN_CELLS`].
+    /// Overhead bytes per packet, optionally with the [`IN_CELLS`] flag.
     pub(super) bytes: u8,
     /// The bucket's rate is `weight + 1` 256ths of the line's, rounded up.
     pub(super) weight: u8,
 }
 
 impl Overhead {
-    /// For a bucket whose rate is lowered from `before` to `rate`, which is at least 1.
+    /// Adjusts the weight for a bucket whose rate is lowered from `before` to `rate`, which must be at
+    /// least 1.
     pub(super) fn at_rate(self, rate: u64, before: u64) -> Self {
         let weight = (((u64::from(self.weight) + 1) * rate).div_ceil(before) - 1) as u8;
         Self { weight, ..self }

@@ -1,4 +1,5 @@
-//! The queue of one session in one direction: flows take turns, and new flows go first (RFC 8290 §4).
+//! The FQ-CoDel queue of one session in one direction: flows are served round-robin, and new flows go first
+//! (RFC 8290 §4).
 
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ const TARGET_PACKETS: usize = 2;
 /// The result of taking the next packet from a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Popped {
-    /// Of the packet, if there is one.
+    /// The length of the dequeued packet, if there is one.
     pub length: Option<usize>,
-    /// Whether it was marked with ECN instead of being dropped.
+    /// Whether the packet was marked with ECN instead of being dropped.
     pub is_marked: bool,
     /// Packets that were dropped before it.
     pub dropped: u32,
@@ -35,7 +36,7 @@ struct Flow {
     codel: Codel,
 }
 
-/// The numbers of flows, in the order of their turns.
+/// A ring buffer of flow indexes in round-robin order.
 #[derive(Debug)]
 struct Turns {
     numbers: [u8; FLOWS],
@@ -65,7 +66,7 @@ impl Turns {
     }
 }
 
-/// See the module.
+/// The per-flow queues of one session and their scheduler.
 #[derive(Debug)]
 pub(super) struct Queue {
     flows: [Flow; FLOWS],
@@ -104,7 +105,7 @@ impl Queue {
         self.find(id).is_some_and(|number| self.flows[number].bytes > 0)
     }
 
-    /// Appends a packet, and returns whether the arena had room for it.
+    /// Appends a packet. Returns `false` if the arena cannot store it.
     pub(super) fn push(&mut self, arena: &mut Arena, id: FlowId, packet: &[u8], now: Duration) -> bool {
         let number = self.find(id).unwrap_or_else(|| self.assign(id));
         let flow = &mut self.flows[number];
@@ -154,7 +155,7 @@ impl Queue {
         popped
     }
 
-    /// The flow whose turn it is. It has a packet.
+    /// Returns the next flow to serve, which always has a packet.
     fn next_flow(&mut self) -> Option<usize> {
         loop {
             let is_new = self.new.len > 0;
@@ -201,7 +202,7 @@ impl Queue {
         let Some(flow) = self.flows.get_mut(number) else {
             return id.0 as usize % FLOWS;
         };
-        // CoDel remembers how hard it had to push a flow that returns soon.
+        // Keep the CoDel state if the same flow returns to this queue.
         if flow.id != id {
             *flow = Flow {
                 id,

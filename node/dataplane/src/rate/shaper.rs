@@ -1,4 +1,5 @@
-//! The queues of one shard in one direction, one for each session that is above its rate limit.
+//! The traffic shaper of one shard in one direction. It has a queue for each session that exceeds its rate
+//! limit.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,47 +13,51 @@ use crate::ip::View;
 use crate::routes::AssignedMap;
 use crate::slab::Slab;
 
-/// Packets of all sessions in one shaper. Beyond it, packets are dropped and counted as `rate_full`.
+/// Maximum number of queued packets in one shaper. Further packets are dropped and counted as `rate_full`.
 pub const PACKETS_MAX: u32 = 16_384;
-/// A session may queue the free slots divided by this, so that a few flooded sessions cannot take the room of all others.
+/// A session's queue is limited to the number of free slots divided by this, so that a few flooded sessions
+/// cannot starve the others.
 const FREE_SLOTS_PER_PACKET: u32 = 4;
-/// Packets of one session. Beyond this or [`QUEUE_TIME_MAX`], the flow with the most bytes loses its oldest packet.
+/// Maximum number of queued packets per session. Beyond this or [`QUEUE_TIME_MAX`], the flow with the most
+/// bytes loses its oldest packet.
 pub const PACKETS_PER_SESSION_MAX: u32 = 1_024;
-/// The length of a session's queue at its rate. It matters only for flows that ignore CoDel's signals.
+/// Maximum length of a session's queue, as time at its rate. It matters only for flows that ignore CoDel's
+/// signals.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(125);
 /// A queue may hold this much at any rate, which is one GSO packet.
 const QUEUE_BYTES_MIN: usize = 64 * 1024;
 
-/// A queue looks at its bucket again after this long at the latest, because the rate may have been raised.
+/// Maximum time before a queue checks its bucket again, in case the rate has been raised.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// Our IDs of a tunnel and of a session, as headers carry them.
+/// The local tunnel ID and session ID, as they appear in headers.
 pub type SessionIds = (u16, u16);
 
 /// The limit of one direction of a session, and its bucket.
 pub type Rate<'a> = (Limit, &'a Bucket);
 
-/// What becomes of a packet.
+/// The result of offering a packet to the shaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offered {
-    /// It may pass now, and has been charged.
+    /// The packet has been charged and may be sent now.
     Send,
-    /// It is queued.
+    /// The packet was queued.
     Waits {
         /// Packets of the session that were dropped because its queue was too long.
         dropped: u32,
     },
-    /// The shaper is short of room, so this packet or an older one of the session was dropped.
+    /// The shaper is short of buffer space, so this packet or an older one of the session was dropped.
     Full,
 }
 
-/// See the module. [`Self::prepare`] reserves all memory, and the kernel provides the pages that are used.
+/// Queues packets that exceed a rate limit, and releases them when they are due. [`Self::prepare`] reserves
+/// all memory, and the kernel commits the pages that are used.
 #[derive(Debug, Default)]
 pub struct Shaper {
     arena: Option<Box<Arena>>,
     waiting: Slab<Waiting>,
     index: AssignedMap<u32, u32>,
-    /// Has each waiting session once, except the one that is being drained.
+    /// One entry for each session with a queue, except the session that is being drained.
     due: BinaryHeap<Reverse<(Duration, u32)>>,
 }
 
@@ -100,7 +105,8 @@ impl Shaper {
         }
     }
 
-    /// Queues a packet that waits for something other than a rate. Such packets leave half of the room to the rate limits.
+    /// Queues a packet that waits for something other than a rate limit. Such packets leave half of the
+    /// buffer space free for shaping.
     pub fn hold(&mut self, ids: SessionIds, packet: &[u8], view: &View, now: Duration) -> Offered {
         match self
             .open(ids, || now)
@@ -135,15 +141,15 @@ impl Shaper {
         self.due.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// A session that may send again, with its number. The caller must call [`Self::pop`] until it returns no packet, or else
-    /// [`Self::wait`] or [`Self::discard`].
+    /// Takes a session that may send again, and returns its queue number and IDs. The caller must then call
+    /// [`Self::pop`] until it returns no packet, or else [`Self::wait`] or [`Self::discard`].
     pub fn take_due(&mut self, now: Duration) -> Option<(u32, SessionIds)> {
         self.next_due().filter(|at| *at <= now)?;
         let Reverse((_, number)) = self.due.pop()?;
         Some((number, self.waiting.get(number)?.ids))
     }
 
-    /// Lets the session that is being drained wait again.
+    /// Reschedules the session that is being drained.
     pub fn wait(&mut self, number: u32, until: Duration) {
         self.due.push(Reverse((until, number)));
     }
@@ -185,7 +191,8 @@ impl Shaper {
         Some(&self.waiting.get(*self.index.get(&key(ids))?)?.queue)
     }
 
-    /// The queue of a session. A new one is due at the given time.
+    /// Returns the queue of a session, creating it if necessary. A new queue is scheduled for the time that
+    /// `due` returns.
     fn open(&mut self, ids: SessionIds, due: impl FnOnce() -> Duration) -> Option<(&mut Queue, &mut Arena)> {
         self.prepare();
         let number = match self.index.get(&key(ids)) {

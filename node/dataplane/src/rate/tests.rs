@@ -1,4 +1,4 @@
-//! The shaper in virtual time, with senders that do not react to loss.
+//! Tests the shaper in virtual time, with senders that do not react to loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// The payload begins with the time.
+    /// Builds a packet whose payload starts with the send time.
     fn packet(&self, now: Duration) -> (Vec<u8>, View) {
         let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
         payload[..8].copy_from_slice(&(now.as_micros() as u64).to_be_bytes());
@@ -84,7 +84,7 @@ impl Line {
         }
     }
 
-    /// Runs for three seconds in steps of a millisecond, as a packet thread waits, and then empties the queue.
+    /// Runs for three seconds in steps of a millisecond, like a packet thread, and then drains the queue.
     fn run(rate: u64, senders: &[Sender]) -> Self {
         let mut line = Self::new(rate, 0);
         for step in 1..=3_000 {
@@ -154,7 +154,7 @@ impl Line {
         self.passed.push((now, packet.len()));
     }
 
-    /// What these senders got, as a part of all bytes.
+    /// Returns these senders' fraction of all forwarded bytes.
     fn share(&self, senders: &[Sender]) -> f64 {
         let theirs = senders
             .iter()
@@ -324,7 +324,7 @@ proptest! {
             line.offer(&sender(port, bytes, tos, 0), now);
         }
         line.finish(now);
-        // The burst is at least 4 ms and that of priority 10 ms, and one packet may go beyond each.
+        // The burst is at least 4 ms and the priority burst 10 ms. One packet may exceed each.
         let bursts = line.limit.bytes_in(ms(4)).max(1_600) + line.limit.bytes_in(ms(10)) + 2 * 1_500;
         for (from, (begin, _)) in line.passed.iter().enumerate() {
             let mut bytes = 0;

@@ -15,7 +15,7 @@ use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
 
-/// The largest packet that gets to a subscriber of `tunnel` whole.
+/// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
 fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
@@ -101,7 +101,7 @@ impl ForwardingTable {
         self.tunnel_index[usize::from(id.get())] = self.tunnels.insert(tunnel);
     }
 
-    /// Holds the sessions of a tunnel to what the way to its LAC takes now.
+    /// Recomputes the MTU of a tunnel's sessions from its current path MTU.
     pub fn follow_path(&mut self, tunnel: u16) {
         let index = self.tunnel_index[usize::from(tunnel)];
         let Some(tunnel) = self.tunnels.get(index) else {
@@ -226,7 +226,7 @@ impl ForwardingTable {
         }
     }
 
-    /// Forgets a session everywhere but in its tunnel's list.
+    /// Removes a session from every structure except its tunnel's list.
     fn drop_session(&mut self, tunnel: TunnelId, index: u32) -> Option<Session> {
         let session = self.sessions.remove(index)?;
         self.session_index.remove(&key(tunnel.get(), session.id.get()));

@@ -1,4 +1,4 @@
-//! What becomes of a datagram, case by case.
+//! Tests the classification of upstream datagrams.
 
 use etherparse::{PacketBuilder, TcpOptionElement};
 use proptest::prelude::*;
@@ -18,7 +18,8 @@ const LINK_LOCAL: [u8; 16] = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 const GROUP: [u8; 16] = [0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 2];
 const FAR: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// One tunnel, 4, of shard 0, and its sessions: 10 (open), 11 (not open), 12 (sequenced), 13 (with IPv6).
+/// Test fixture with tunnel 4 on shard 0, and its sessions 10 (open), 11 (not open), 12 (sequenced) and 13
+/// (with IPv6).
 struct Bench {
     table: ForwardingTable,
     policy: Policy,
@@ -66,7 +67,7 @@ impl Bench {
             .session(self.table.find_session(4, id).expect("it exists"))
     }
 
-    /// When the tunnel's peer was last heard.
+    /// Returns when the last datagram arrived from the tunnel's peer.
     fn heard(&self) -> Option<std::time::Duration> {
         self.table.tunnel(4).expect("it exists").shared.last_received()
     }
@@ -213,7 +214,7 @@ fn s_90_unknown_tunnel_unknown_session_and_session_0() {
     }
 }
 
-/// The table's changes may come here later than to the node that has answered the call.
+/// This node's table may lag behind that of the node that accepted the call.
 #[test]
 fn s_91_what_begins_a_negotiation_may_be_of_a_session_that_is_yet_to_come() {
     let mut bench = Bench::new();
@@ -321,7 +322,8 @@ fn s_95_s_96_a_sequenced_session_takes_new_numbers_only() {
     assert_eq!(bench.dropped(12, DropReason::SequenceMissing), 1);
 }
 
-/// We number only where AVP 39 asks for it, so a LAC may begin and stop elsewhere as it likes.
+/// Holdfast uses sequence numbers only if AVP 39 requires them. In other sessions, a LAC may start and stop
+/// sending them at any time.
 #[test]
 fn s_97_numbers_may_stop_where_nobody_required_them() {
     let mut bench = Bench::new();

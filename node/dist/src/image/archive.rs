@@ -1,4 +1,5 @@
-//! An image in one file: an OCI layout with Docker's own list beside it, so that every tool loads it.
+//! Writes the image as one tar file: an OCI layout plus Docker's `manifest.json`, so that all container tools
+//! can load it.
 
 use std::fs::File;
 use std::io::Write;
@@ -10,19 +11,19 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tar::{Builder, Header};
 
-/// What stands in an image besides its files.
+/// The name, labels and entry point of an image.
 #[derive(Debug)]
 pub struct About<'a> {
-    /// With its tag, as pods name it.
+    /// The image name with its tag, as used in a pod specification.
     pub name: &'a str,
     pub title: &'a str,
     pub version: &'a str,
     pub licences: &'a str,
     pub entrypoint: &'a [&'a str],
     pub arguments: &'a [&'a str],
-    /// Seconds.
+    /// The creation time, in Unix seconds.
     pub time: u64,
-    /// As RFC 3339 has it.
+    /// The creation time, in RFC 3339 format.
     pub created: &'a str,
 }
 
@@ -63,7 +64,7 @@ pub fn write(to: &Path, about: &About<'_>, layer: &[u8]) -> std::io::Result<()> 
     archive.into_inner()?.sync_all()
 }
 
-/// With registry and project, by which Kubernetes looks for an image that a pod names in short.
+/// Expands a short image name with the registry and namespace under which Kubernetes looks it up.
 fn whole_name(name: &str) -> String {
     match name.split_once('/') {
         None => format!("docker.io/library/{name}"),

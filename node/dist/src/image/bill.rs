@@ -1,4 +1,5 @@
-//! What an image is made of, as CycloneDX has it: the libraries in the program, and the Debian packages of what else is there.
+//! Generates the image's software bill of materials (SBOM) in CycloneDX format: the crates in the binary, and
+//! the Debian packages of all other files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::package::licences::Package;
 
-/// The list, of the program's libraries and of these files of this machine.
+/// Returns the SBOM for the binary's crates and for the `files` copied from the build host.
 pub fn of(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
     let crates = libraries.iter().map(|library| {
         let (name, version) = (&library.name, &library.version);
@@ -43,7 +44,8 @@ pub fn of(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
     Ok(format!("{bill:#}\n"))
 }
 
-/// The Debian package of a file. By its name alone, since dpkg knows some by `/lib` that are found in `/usr/lib`.
+/// Returns the Debian package that owns a file. It searches by file name only, because dpkg lists some files
+/// of `/usr/lib` under `/lib`.
 fn package(file: &Path) -> Result<String> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let said = run(Command::new("dpkg-query").args(["--search", &format!("*/{name}")]))?;

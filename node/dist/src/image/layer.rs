@@ -1,4 +1,4 @@
-//! The files of an image, and the layer that they make.
+//! Collects the files of the container image, and packs them into a tar layer.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,11 +9,12 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use tar::{Builder, EntryType, Header};
 
-/// Whom the programs run as unless somebody says otherwise: no user of the host.
+/// The default user ID in the container, chosen not to match a user of the host.
 pub const USER: u32 = 1701;
 
-/// `CAP_NET_ADMIN`, `CAP_NET_RAW`, `CAP_PERFMON` and `CAP_BPF` as the kernel stores them with a file (capability.h, version 2): permitted, and for the program to
-/// take up. Were they effective at once, it would not start in a container that lacks one of them.
+/// The file capabilities `CAP_NET_ADMIN`, `CAP_NET_RAW`, `CAP_PERFMON` and `CAP_BPF`, in the kernel's format
+/// (capability.h, version 2). They are only permitted, and the daemon raises them. With the effective bit
+/// set, the binary would not start in a container that lacks one of them.
 const CAPABILITIES: [u8; 20] = {
     let mut stored = [0; 20];
     stored[3] = 2;
@@ -22,7 +23,7 @@ const CAPABILITIES: [u8; 20] = {
     stored
 };
 
-/// One thing in the tree.
+/// A directory, file or symbolic link in the image.
 #[derive(Debug)]
 enum Entry {
     Folder {
@@ -37,17 +38,18 @@ enum Entry {
     Link(String),
 }
 
-/// A tree by its paths, without a slash in front. Made in memory, so that nobody has to be root for owners and capabilities.
+/// The image's files, by path without a leading slash. The tree is built in memory, so setting owners and
+/// capabilities does not require root.
 #[derive(Debug, Default)]
 pub struct Tree(BTreeMap<String, Entry>);
 
 impl Tree {
-    /// A folder of this owner.
+    /// Adds a directory with the given mode and owner.
     pub fn folder(&mut self, path: &str, mode: u32, owner: u32) {
         self.add(&format!("{path}/"), Entry::Folder { mode, owner });
     }
 
-    /// A file that all may read.
+    /// Adds a world-readable file.
     pub fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
         self.add(
             path,
@@ -59,8 +61,8 @@ impl Tree {
         );
     }
 
-    /// A program with the libraries that it loads, whose paths on this machine are given back. `privileged`: whoever runs it may take up
-    /// [`CAPABILITIES`], as far as the container has them.
+    /// Adds an executable and its shared libraries, and returns the libraries' paths on the build host. If
+    /// `privileged` is set, the executable gets [`CAPABILITIES`], limited to those that the container has.
     pub fn program(&mut self, path: &str, from: &Path, privileged: bool) -> Result<Vec<PathBuf>> {
         let octets = read(from)?;
         self.add(
@@ -78,7 +80,8 @@ impl Tree {
                 .file_name()
                 .unwrap_or_default()
                 .to_string_lossy();
-            // The loader stands in each program by its whole path, the others are looked for.
+            // Executables refer to the dynamic loader by its absolute path. Other libraries are found through
+            // the search path.
             let place = match name.starts_with("ld-linux") {
                 true => format!("usr/lib64/{name}"),
                 false => format!("usr/lib/{name}"),
@@ -97,7 +100,7 @@ impl Tree {
         Ok(libraries)
     }
 
-    /// A symbolic link.
+    /// Adds a symbolic link.
     pub fn link(&mut self, path: &str, to: &str) {
         self.add(path, Entry::Link(to.to_owned()));
     }
@@ -117,7 +120,7 @@ impl Tree {
         self.0.insert(path.to_owned(), entry);
     }
 
-    /// The tree as a tar archive; all is as old as `time`, in seconds.
+    /// Returns the tree as a tar archive. All entries have the modification time `time`, in Unix seconds.
     pub fn archive(&self, time: u64) -> std::io::Result<Vec<u8>> {
         let mut archive = Builder::new(Vec::new());
         for (path, entry) in &self.0 {

@@ -1,7 +1,8 @@
-//! `image`: one container image with Holdfast and the BIRD beside it, made without Docker and without root.
+//! Builds the container image with Holdfast and BIRD, without Docker or root privileges.
 //!
-//! There is no shell in it and nothing to write to: it runs with a read-only root. Its user is not root, so the kernel gives him no capability of
-//! the container's; the program has what it needs by its file instead, and takes it up when it serves.
+//! The image has no shell and runs with a read-only root file system. Its user is not root, and so does not
+//! inherit the container's capabilities. Instead, the binary has file capabilities, which the daemon raises
+//! when it starts serving.
 
 mod archive;
 mod bill;
@@ -38,7 +39,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Builds the image and says where it is.
+    /// Builds the image and prints its path.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         let program = release_binary(self.program.as_deref())?;
         let output = self
@@ -50,7 +51,7 @@ impl Options {
     }
 }
 
-/// Writes the image of a program to `output`.
+/// Builds an image that contains the binary `program`, and writes it to `output`.
 pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     apt::install_missing(&[("bird", "bird2"), ("strip", "binutils")])?;
     let folder = output.parent().unwrap_or(Path::new("."));
@@ -67,7 +68,7 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
         name,
         title: "Holdfast",
         version: env!("CARGO_PKG_VERSION"),
-        // BIRD's, and that of the C library.
+        // GPL is the licence of BIRD, and LGPL that of the C library.
         licences: "Apache-2.0 AND GPL-2.0-or-later AND LGPL-2.1-or-later",
         entrypoint: &["/usr/bin/holdfast"],
         arguments: &["run"],

@@ -1,4 +1,5 @@
-//! Whose code the program contains, and under which terms: most licences want their text to go along.
+//! Collects the licences of the third-party crates in the binary. Most licences require their text to be
+//! distributed with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -29,7 +30,7 @@ License: MIT or GPL-2
  The text of the GPL is in /usr/share/common-licenses/GPL-2.
 ";
 
-/// Of `cargo metadata`.
+/// The output of `cargo metadata`.
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
@@ -42,7 +43,7 @@ pub struct Package {
     pub name: String,
     pub version: String,
     pub license: Option<String>,
-    /// `None`: it is ours.
+    /// `None` for a crate of this workspace.
     source: Option<String>,
     manifest_path: PathBuf,
 }
@@ -66,11 +67,11 @@ struct Dependency {
 
 #[derive(Deserialize)]
 struct Kind {
-    /// `None`: it becomes part of the program.
+    /// `None` for a normal dependency, which is linked into the binary.
     kind: Option<String>,
 }
 
-/// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's folder of documents.
+/// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's documentation directory.
 pub fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
     put(
@@ -83,7 +84,7 @@ pub fn write(sources: &Path, to: &Path) -> Result<()> {
     run(Command::new("gzip").arg("-9n").arg(others)).map(drop)
 }
 
-/// The libraries that the program is made of.
+/// Returns the third-party crates in the binary.
 pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
     let Metadata { packages, resolve } = toolchain::metadata(sources).map_err(Error::unmet)?;
     let program = packages.iter().find(|package| package.name == "holdfast");
@@ -93,7 +94,7 @@ pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
     Ok(packages.into_iter().filter(is_part).collect())
 }
 
-/// Their licences: each text once, below the names of those that have it.
+/// Returns the licences of `libraries`. Each text appears once, below the names of the crates that use it.
 pub fn texts(libraries: &[Package]) -> String {
     let mut list = String::new();
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -111,7 +112,7 @@ pub fn texts(libraries: &[Package]) -> String {
     all
 }
 
-/// What the program is made of, itself included.
+/// Returns the package IDs of `program` and of its transitive normal dependencies.
 fn contained<'a>(resolve: &'a Resolve, program: &str) -> BTreeSet<&'a str> {
     let nodes: BTreeMap<&str, &Node> = resolve
         .nodes
@@ -135,7 +136,7 @@ fn contained<'a>(resolve: &'a Resolve, program: &str) -> BTreeSet<&'a str> {
     found
 }
 
-/// The texts of licences beside a package's manifest.
+/// Reads the licence files in the directory of a crate's manifest.
 fn notices(manifest: &Path) -> Vec<String> {
     let beside = manifest.parent().and_then(|folder| fs::read_dir(folder).ok());
     let is_notice = |path: &PathBuf| {

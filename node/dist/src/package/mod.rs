@@ -1,4 +1,4 @@
-//! `package`: the Debian package, from the program that users install and the files in `node/package`.
+//! Builds the Debian package from the release binary and the files in `node/package`.
 
 pub mod licences;
 mod tree;
@@ -15,7 +15,8 @@ use holdfast_host::{Error, Result, apt};
 
 use crate::release_binary;
 
-/// Debian 12 has this version of the C library, the oldest that the package is for. Ubuntu 24.04 and Debian 13 have later ones.
+/// The oldest glibc version that the package must support, which is that of Debian 12. Ubuntu 24.04 and
+/// Debian 13 have later versions.
 const OLDEST_LIBRARY: (u32, u32) = (2, 36);
 
 /// Options of `package`.
@@ -33,7 +34,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Builds the package and says where it is.
+    /// Builds the package and prints its path.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         let program = release_binary(self.program.as_deref())?;
         let folder = self.output.unwrap_or_else(|| target_folder().join("package"));
@@ -43,7 +44,7 @@ impl Options {
     }
 }
 
-/// Makes the package of a program in `folder`, and gives its path.
+/// Builds the package for the binary `program` in the directory `folder`, and returns its path.
 pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
     apt::install_missing(&[("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")])?;
     fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
@@ -67,21 +68,23 @@ pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// The time that stands in the package, in seconds: that of the last change, so that the same sources make the same package.
+/// Returns the timestamp for reproducible builds, in Unix seconds: `SOURCE_DATE_EPOCH`, or else the time of
+/// the last commit.
 pub fn time_of(sources: &Path) -> Result<String> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(time);
     }
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]).current_dir(sources);
-    // Sources without a repository are as new as their build.
+    // Outside a Git repository, use the current time.
     let time = run(&mut git).or_else(|_| run(Command::new("date").arg("+%s")))?;
     Ok(time.trim().to_owned())
 }
 
-/// The packages that have the libraries of the program, with the versions whose symbols it uses.
+/// Returns the `Depends:` list for the binary's shared libraries, with the minimum versions that its symbols
+/// need.
 fn libraries(work: &Path, program: &Path) -> Result<String> {
-    // dpkg-shlibdeps wants to be in a source package.
+    // dpkg-shlibdeps must run inside a source package.
     let control = work.join("debian/control");
     let written =
         fs::create_dir_all(work.join("debian")).and_then(|()| fs::write(&control, "Source: holdfast\n"));
@@ -103,7 +106,7 @@ fn libraries(work: &Path, program: &Path) -> Result<String> {
     Ok(depends.to_owned())
 }
 
-/// Which C library `Depends:` asks for.
+/// Returns the glibc version that `Depends:` requires.
 fn library_version(depends: &str) -> Option<(u32, u32)> {
     let (_, rest) = depends.split_once("libc6 (>= ")?;
     let (major, rest) = rest.split_once('.')?;

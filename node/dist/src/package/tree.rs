@@ -1,4 +1,5 @@
-//! What lies where in the package.
+//! Lays out the files of the Debian package: the binary, systemd units, documentation, shell completions and
+//! control files.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -10,7 +11,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
 
-/// Files of `node/package`, their places, and whether they are run.
+/// The files from `node/package`: name, installation path, and whether the file is executable.
 const FILES: &[(&str, &str, bool)] = &[
     (
         "holdfast.service",
@@ -31,7 +32,7 @@ const FILES: &[(&str, &str, bool)] = &[
     ("bird-include", "usr/lib/holdfast/bird-include", true),
     ("needrestart", "etc/needrestart/restart.d/holdfast.service", true),
 ];
-/// Those that dpkg runs or reads.
+/// The maintainer scripts and control files for dpkg, and whether each is executable.
 const SCRIPTS: &[(&str, bool)] = &[
     ("postinst", true),
     ("prerm", true),
@@ -44,7 +45,7 @@ const BASH: &str = "usr/share/bash-completion/completions";
 const ZSH: &str = "usr/share/zsh/vendor-completions";
 const FISH: &str = "usr/share/fish/vendor_completions.d";
 
-/// Everything but `DEBIAN`.
+/// Installs the package's files under `root`, except the `DEBIAN` directory.
 pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
     let from = sources.join("node/package");
     for (name, place, is_run) in FILES {
@@ -92,7 +93,7 @@ pub fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// Man pages and completions, from the commands themselves.
+/// Generates man pages and shell completions from the command-line definition.
 fn describe_commands(root: &Path) -> Result<()> {
     let commands = holdfast::cli::command();
     let man = root.join("usr/share/man/man1");
@@ -114,7 +115,7 @@ fn describe_commands(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Debian wants one; `time` is in seconds.
+/// Writes the changelog that Debian requires. `time` is in Unix seconds.
 pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
     let date = run(Command::new("date").args(["-u", "-R", "-d", &format!("@{time}")]))?;
     let text = format!(
@@ -125,7 +126,8 @@ pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
     run(Command::new("gzip").arg("-9n").arg(changelog)).map(drop)
 }
 
-/// What dpkg has to know.
+/// Writes the `DEBIAN` directory: the control file, checksums, list of configuration files and maintainer
+/// scripts.
 pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, libraries: &str) -> Result<()> {
     let (from, debian) = (sources.join("node/package"), root.join("DEBIAN"));
     let (mut sums, mut octets, mut settings) = (String::new(), 0, String::new());
@@ -160,11 +162,11 @@ pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, li
         .replace("@LIBRARIES@", libraries)
         .replace("@SIZE@", &octets.div_ceil(1024).to_string());
     write(&debian.join("control"), &control)?;
-    // Folders too have to be open to all, whatever the umask.
+    // Directories must also be world-readable, regardless of the umask.
     run(Command::new("chmod").args(["-R", "u+rwX,go+rX,go-w"]).arg(root)).map(drop)
 }
 
-/// All files below a folder, in the order of their names.
+/// Returns all files below a directory, sorted by path.
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)
@@ -180,7 +182,7 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Copies a file, readable by all, whatever the umask.
+/// Copies a file and makes it world-readable, regardless of the umask.
 pub fn put(from: &Path, to: &Path, is_run: bool) -> Result<()> {
     folder(to.parent().expect("a file is in a directory"))?;
     let mode = Permissions::from_mode(if is_run { 0o755 } else { 0o644 });

@@ -1,18 +1,19 @@
-//! What is counted.
+//! Counters for Router Advertisements and DHCPv6.
 
-/// Things worth counting, a name each.
+/// An IPv6 event that is counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counter {
     /// A Router Advertisement was sent.
     RouterAdvertisements,
-    /// A Router Solicitation came.
+    /// A Router Solicitation was received.
     RouterSolicitations,
     /// A DHCPv6 message was answered.
     Dhcp6Answered,
     /// A DHCPv6 message does not parse.
     Dhcp6Malformed,
-    /// A DHCPv6 message is for another server, of a server, or asks for nothing that is answered.
+    /// A DHCPv6 message was ignored: it is for another server, comes from a server, or requests nothing that
+    /// is supported.
     Dhcp6Ignored,
-    /// A packet that was meant for the LNS is neither a Router Solicitation nor DHCPv6 as they must be.
+    /// A packet addressed to the LNS is neither a valid Router Solicitation nor a valid DHCPv6 packet.
     Ipv6Malformed,
 }

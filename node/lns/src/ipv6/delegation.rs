@@ -1,4 +1,4 @@
-//! The prefix that the far end of a line of our own delegates to us: DHCPv6 in its frames.
+//! Requests a delegated IPv6 prefix from the remote LNS of a site-to-site tunnel, by DHCPv6 over PPP.
 
 use std::time::Duration;
 
@@ -10,17 +10,19 @@ use super::dhcp6::{Client, Duid};
 use super::packet::{self, Heard};
 use super::{frame, local};
 
-/// See the module.
+/// Wraps the DHCPv6 client's messages in IPv6 packets and PPP frames.
 #[derive(Debug)]
 pub struct Delegation(Client);
 
 impl Delegation {
-    /// IPV6CP is open on the line to this site. `held`: what we have already, by the row.
+    /// Starts the client once IPV6CP is open on the site's link. `held` is the prefix already stored in the
+    /// row.
     pub fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
         Self(Client::begin(now, site, held, seed))
     }
 
-    /// An IPv6 packet of the far end for us; whether we have another prefix now, or none. Its advertisements are of no use to a router.
+    /// Handles an IPv6 packet from the remote LNS, and returns whether the delegated prefix changed or was
+    /// lost. Router Advertisements are ignored, because this side is a router.
     pub fn handle_packet(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
         match packet::parse(octets) {
             Some(Heard::Answer(message)) => self.0.handle_message(now, duid, message),
@@ -28,7 +30,7 @@ impl Delegation {
         }
     }
 
-    /// A PPP frame for the far end, if one is due. The prefix may have come to its end.
+    /// Returns a PPP frame for the remote LNS if one is due. The prefix may expire in this call.
     pub fn handle_timeout(&mut self, now: Duration, duid: Duid, ppp: &PppRow) -> Option<Vec<u8>> {
         let message = self.0.handle_timeout(now, duid)?;
         Some(frame(&packet::to_servers(local(ppp), &message)))
@@ -39,7 +41,7 @@ impl Delegation {
         self.0.prefix()
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Duration {
         self.0.poll_timeout()
     }

@@ -1,4 +1,4 @@
-//! IPv6 on an open link beyond IPV6CP: Router Advertisements and DHCPv6, from the session's row alone.
+//! Router Advertisements and DHCPv6 for a subscriber whose IPV6CP is open.
 //!
 //! ```text
 //!   0x0057 frame of the subscriber --> packet --> Router Solicitation --> ra    --> frame
@@ -6,8 +6,8 @@
 //!   timer ------------------------------------------------------------> ra    --> frame
 //! ```
 //!
-//! What is said follows from the row: prefixes, name servers, interface identifiers. So another node goes on after a takeover
-//! as if nothing had been; nothing but the times of the advertisements is kept here.
+//! All message contents (prefixes, DNS servers, interface identifiers) come from the session's row, so
+//! another node continues seamlessly after a failover. The only local state is the advertisement schedule.
 
 mod counter;
 mod delegation;
@@ -32,30 +32,30 @@ use super::rows;
 pub use counter::Counter;
 pub use delegation::Delegation;
 
-/// The least MTU of a link with IPv6, octets (RFC 8200 §5).
+/// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
 pub const MIN_MTU: u16 = 1280;
 
-/// Name servers told to a subscriber at most; of more the first ones.
+/// Maximum number of DNS servers sent to a subscriber. Further servers are ignored.
 const NAME_SERVERS_MAX: usize = 8;
 
-/// What the LNS does for a subscriber whose IPV6CP is open.
+/// Sends Router Advertisements and answers DHCPv6 for one subscriber.
 #[derive(Debug)]
 pub struct Services {
     schedule: Schedule,
     carried: u16,
 }
 
-/// What is to be done: at most one of each.
+/// The result of handling a packet or timeout.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     /// A PPP frame for the subscriber.
     pub frame: Option<Vec<u8>>,
-    /// Something to count.
+    /// A counter to increment.
     pub count: Option<Counter>,
 }
 
 impl Services {
-    /// IPV6CP has just opened.
+    /// Starts the services on a link whose IPV6CP has just opened.
     pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
         Self {
             schedule: Schedule::begin(now, Entropy::new(seed)),
@@ -63,7 +63,7 @@ impl Services {
         }
     }
 
-    /// IPV6CP was open already, here before a restart or on another node.
+    /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
     pub fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
         Self {
             schedule: Schedule::go_on(now, Entropy::new(seed)),
@@ -71,12 +71,13 @@ impl Services {
         }
     }
 
-    /// The largest packet, octets, that this node can send to the subscriber.
+    /// Sets the size in bytes of the largest packet that this node can send to the subscriber.
     pub fn set_carried(&mut self, octets: u16) {
         self.carried = octets;
     }
 
-    /// An IPv6 packet for us. Whose link it is says `ppp`, and who we are `duid`.
+    /// Handles an IPv6 packet addressed to the LNS. `ppp` is the session's row, and `duid` identifies this
+    /// DHCPv6 server.
     pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Answer {
         match packet::parse(octets) {
             None | Some(Heard::Answer(_)) => Answer::count(Counter::Ipv6Malformed),
@@ -103,7 +104,7 @@ impl Services {
         }
     }
 
-    /// Lets time pass.
+    /// Returns a Router Advertisement if one is due.
     pub fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Answer {
         if !self.schedule.handle_timeout(now) {
             return Answer::default();
@@ -122,7 +123,7 @@ impl Services {
         }
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Duration {
         self.schedule.next()
     }
@@ -137,7 +138,7 @@ impl Answer {
     }
 }
 
-/// Our end of the link: the link-local address of the identifier that IPV6CP agreed on.
+/// Returns our link-local address, formed from the interface identifier that IPV6CP negotiated.
 fn local(ppp: &PppRow) -> Ipv6Addr {
     Ipv6Addr::from(0xfe80 << 112 | u128::from(interface_id(ppp)))
 }
@@ -148,7 +149,7 @@ pub fn interface_id(ppp: &PppRow) -> u64 {
     u64::from_be_bytes(id.unwrap_or_default())
 }
 
-/// The largest packet that gets through the link either way.
+/// Returns the largest packet size that the link carries in both directions.
 fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
     let upstream = ppp.local_mru.saturating_sub(crate::mppe::overhead(ppp).into());
     u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
@@ -160,7 +161,7 @@ fn name_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {
     all.take(NAME_SERVERS_MAX).collect()
 }
 
-/// A prefix of a row.
+/// Converts a stored prefix to an IPv6 network.
 pub fn net(prefix: Option<&Prefix>) -> Option<Ipv6Net> {
     let prefix = prefix?;
     let address = <[u8; 16]>::try_from(prefix.address.as_slice()).ok()?;

@@ -1,39 +1,40 @@
-//! The packets that the LNS and its subscribers say to each other on the link: ICMPv6 (RFC 4443) and UDP in IPv6.
+//! Parses and builds the IPv6 packets for router discovery (ICMPv6, RFC 4443) and DHCPv6 (UDP).
 
 use std::net::Ipv6Addr;
 
 use holdfast_dataplane::checksum;
 use holdfast_dataplane::ip::{ICMPV6, IPV6_HEADER, UDP};
 
-/// Neighbour Discovery is worth nothing unless nobody can have forwarded it (RFC 4861 §6.1.1).
+/// Neighbour Discovery requires this hop limit, which proves that no router forwarded the packet
+/// (RFC 4861 §6.1.1).
 const HOP_LIMIT: u8 = 255;
 
 const ROUTER_SOLICITATION: u8 = 133;
-/// Octets of a Router Solicitation without options.
+/// Length of a Router Solicitation without options, in octets.
 const SOLICITATION: usize = 8;
 
 const UDP_HEADER: usize = 8;
 const CLIENT_PORT: u16 = 546;
 const SERVER_PORT: u16 = 547;
 
-/// Where a header's checksum stands.
+/// Offsets of the checksum in the ICMPv6 and UDP headers.
 const ICMP_CHECKSUM: usize = 2;
 const UDP_CHECKSUM: usize = 6;
 
-/// What the other end of the link says to us.
+/// A packet received from the PPP peer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Heard<'a> {
     RouterSolicitation,
-    /// A subscriber to the server.
+    /// A DHCPv6 message from a subscriber to our server.
     Dhcp {
         from: Ipv6Addr,
         message: &'a [u8],
     },
-    /// A server, on a line of our own.
+    /// A DHCPv6 message from the remote server of a site-to-site tunnel.
     Answer(&'a [u8]),
 }
 
-/// Takes a packet apart; `None` for one that is none of these, or damaged.
+/// Parses an IPv6 packet. Returns `None` if it is corrupt, or is neither a Router Solicitation nor DHCPv6.
 pub(super) fn parse(octets: &[u8]) -> Option<Heard<'_>> {
     let (header, rest) = octets.split_first_chunk::<IPV6_HEADER>()?;
     let payload = rest.get(..usize::from(u16::from_be_bytes([header[4], header[5]])))?;
@@ -66,17 +67,17 @@ pub(super) fn parse(octets: &[u8]) -> Option<Heard<'_>> {
     }
 }
 
-/// An ICMPv6 message in its packet.
+/// Wraps an ICMPv6 message in an IPv6 packet.
 pub(super) fn icmp(from: Ipv6Addr, to: Ipv6Addr, message: Vec<u8>) -> Vec<u8> {
     packet(from, to, ICMPV6, ICMP_CHECKSUM, message)
 }
 
-/// A DHCPv6 message of the server in its packet.
+/// Wraps a DHCPv6 server message in UDP and IPv6.
 pub(super) fn dhcp(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> Vec<u8> {
     datagram([SERVER_PORT, CLIENT_PORT], from, to, message)
 }
 
-/// A DHCPv6 message of a client, for whichever server there is (RFC 8415 §7.1).
+/// Wraps a DHCPv6 client message in UDP and IPv6, addressed to all servers (RFC 8415 §7.1).
 pub(super) fn to_servers(from: Ipv6Addr, message: &[u8]) -> Vec<u8> {
     let servers = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 1, 2);
     datagram([CLIENT_PORT, SERVER_PORT], from, servers, message)
@@ -96,7 +97,7 @@ fn packet(from: Ipv6Addr, to: Ipv6Addr, next: u8, checksum_at: usize, mut payloa
     let addresses = [from.octets(), to.octets()].concat();
     let pseudo = checksum::pseudo_header(&addresses, next, payload.len());
     let sum = !(checksum::add(pseudo, checksum::sum(&payload)) as u16);
-    // Zero would say "none" in UDP, and means the same.
+    // In UDP, zero means "no checksum", so send the equivalent 0xffff.
     let sum = if sum == 0 { 0xffff } else { sum };
     payload[checksum_at..checksum_at + 2].copy_from_slice(&sum.to_be_bytes());
     let mut packet = vec![0x60, 0, 0, 0];

@@ -1,14 +1,15 @@
-//! Router Advertisements (RFC 4861 §4.2, §6.2; RFC 8106): what they say, and when.
+//! Encodes and schedules Router Advertisements (RFC 4861 §4.2, §6.2; RFC 8106).
 //!
 //! ```text
 //!  | 134 | 0 | Checksum | Hop limit 64 | M O flags | Router lifetime | Reachable time 0 | Retransmission time 0 |
-//!  | 3, 4 | /64 | L A | valid | preferred | 0 | prefix |        the session's, if it has one
+//!  | 3, 4 | /64 | L A | valid | preferred | 0 | prefix |        the link prefix, if there is one
 //!  | 5, 1 | 0 | MTU |
-//!  | 25, 1 + 2n | 0 | lifetime | n addresses |                 name servers
+//!  | 25, 1 + 2n | 0 | lifetime | n addresses |                 DNS servers
 //! ```
 //!
-//! They are multicast, of which the link has one listener. M is never set: addresses are made by autoconfiguration alone. O is
-//! set where DHCPv6 has name servers to tell.
+//! Advertisements are multicast, and the subscriber is the only listener on the link. The M flag is never
+//! set, because addresses come only from SLAAC. The O flag is set if DHCPv6 offers DNS servers or a delegated
+//! prefix.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -18,26 +19,27 @@ use ipnet::Ipv6Net;
 use super::super::entropy::Entropy;
 use super::MIN_MTU;
 
-/// Unsolicited ones that follow the opening, so that one may get lost.
+/// Number of unsolicited advertisements after the link opens. Several are sent in case one is lost.
 const INITIAL: u8 = 3;
-/// From open to the first: the subscriber sets its interface up meanwhile.
+/// Delay before the first advertisement, which gives the subscriber time to set up its interface.
 const FIRST: Duration = Duration::from_secs(1);
-/// Between the first ones, at most.
+/// Maximum interval between the initial advertisements.
 const INITIAL_INTERVAL: Duration = Duration::from_secs(16);
-/// Between those that follow: drawn anew each time.
+/// Bounds of the random interval between later advertisements.
 const MIN_INTERVAL: Duration = Duration::from_secs(200);
 const MAX_INTERVAL: Duration = Duration::from_secs(600);
-/// A solicitation is answered within this time, and never two within the other.
+/// A solicitation is answered within `MAX_DELAY`, but advertisements are at least `MIN_DELAY_BETWEEN` apart.
 const MAX_DELAY: Duration = Duration::from_millis(500);
 const MIN_DELAY_BETWEEN: Duration = Duration::from_secs(3);
 
-/// Seconds; the longest that a router may claim (RFC 4861 §6.2.1). A subscriber loses nothing while no node of the cluster may
-/// speak for the session.
+/// The maximum router lifetime in seconds (RFC 4861 §6.2.1). It lets a subscriber keep its default route
+/// while no node may send advertisements for the session.
 const ROUTER_LIFETIME_S: u16 = 9000;
-/// Seconds that a prefix may be used, and be used for new connections: longer than any outage that the sessions outlive, shorter than
-/// the RFC's month, for after a redial it may be another's.
+/// The valid lifetime of a prefix in seconds. It is longer than any outage that sessions survive. It is
+/// shorter than the RFC's default of a month, because the prefix may go to another subscriber after a
+/// reconnect.
 pub const VALID_S: u32 = 86_400;
-/// See [`VALID_S`].
+/// The preferred lifetime of a prefix in seconds, chosen for the same reasons as [`VALID_S`].
 pub const PREFERRED_S: u32 = 14_400;
 
 const ROUTER_ADVERTISEMENT: u8 = 134;
@@ -48,21 +50,21 @@ const ON_LINK_AUTONOMOUS: u8 = 0xc0;
 const MTU: u8 = 5;
 const RDNSS: u8 = 25;
 
-/// What an advertisement says.
+/// The contents of a Router Advertisement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertisement {
-    /// For autoconfiguration: a /64.
+    /// The /64 for SLAAC.
     pub prefix: Option<Ipv6Net>,
-    /// Of the link, octets. Not said where IPv6 does not know it.
+    /// The link MTU in bytes. It is omitted if it is below the IPv6 minimum.
     pub mtu: u32,
-    /// Name servers; 127 have room.
+    /// DNS servers. At most 127 fit in the option.
     pub dns: Vec<Ipv6Addr>,
-    /// DHCPv6 tells more.
+    /// The O flag: more configuration is available through DHCPv6.
     pub other: bool,
 }
 
 impl Advertisement {
-    /// The ICMPv6 message, without its checksum.
+    /// Encodes the ICMPv6 message, with a zero checksum.
     pub fn encode(&self) -> Vec<u8> {
         let flags = if self.other { OTHER } else { 0 };
         let mut message = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, HOP_LIMIT, flags];
@@ -90,18 +92,18 @@ impl Advertisement {
     }
 }
 
-/// When the next one is due.
+/// The timer for a link's Router Advertisements.
 #[derive(Debug)]
 pub struct Schedule {
     next: Duration,
     last: Option<Duration>,
-    /// Of the first ones.
+    /// Number of initial advertisements still to send.
     left: u8,
     entropy: Entropy,
 }
 
 impl Schedule {
-    /// The link has just opened.
+    /// Starts the schedule for a link that has just opened.
     pub fn begin(now: Duration, entropy: Entropy) -> Self {
         Self {
             next: now + FIRST,
@@ -111,8 +113,8 @@ impl Schedule {
         }
     }
 
-    /// The link was open before: somewhere within the longest interval, so that a node that takes many over does not speak to all at
-    /// once.
+    /// Resumes the schedule for a link that was already open. The first advertisement is at a random time
+    /// within the maximum interval, to avoid a burst after a failover.
     pub fn go_on(now: Duration, entropy: Entropy) -> Self {
         let mut schedule = Self {
             left: 0,
@@ -122,19 +124,19 @@ impl Schedule {
         schedule
     }
 
-    /// When the next one is due.
+    /// Returns when the next advertisement is due.
     pub fn next(&self) -> Duration {
         self.next
     }
 
-    /// The subscriber asks for one.
+    /// Schedules the reply to a Router Solicitation.
     pub fn solicited(&mut self, now: Duration) {
         let delay = self.within(Duration::ZERO, MAX_DELAY);
         let earliest = self.last.map_or(now, |last| last + MIN_DELAY_BETWEEN);
         self.next = self.next.min((now + delay).max(earliest));
     }
 
-    /// Whether one is to be sent now.
+    /// Returns whether an advertisement is due, and if so schedules the next one.
     pub fn handle_timeout(&mut self, now: Duration) -> bool {
         if now < self.next {
             return false;
@@ -164,7 +166,7 @@ mod tests {
         Duration::from_secs(n)
     }
 
-    /// When advertisements leave until `end`, with nobody asking.
+    /// Returns the times of the unsolicited advertisements until `end`.
     fn times(mut schedule: Schedule, end: Duration) -> Vec<Duration> {
         let mut times = Vec::new();
         while schedule.next() <= end {

@@ -156,7 +156,7 @@ fn what_is_wrong_is_counted_and_dropped() {
     assert_eq!(count(&[0x60]), Some(Counter::Ipv6Malformed));
 }
 
-/// A session as a node bears it from its row.
+/// Restores a session from its row.
 fn born(row: PppRow, seed: u64) -> Session {
     let row = SessionRow {
         session_id: 5,
@@ -202,7 +202,7 @@ fn whoever_has_the_row_renews_what_another_node_has_delegated() {
                 &frame(&dhcp(&[&[1, 1, 2, 3][..], &solicit].concat())),
             );
             let advertise = frames(&mut session).remove(0);
-            // The server's identifier as it said it itself: option 2 of 18 octets.
+            // Copy the Server Identifier (option 2, 18 octets) from the Advertise.
             let at = advertise
                 .windows(4)
                 .position(|part| part == [0, 2, 0, 18])

@@ -26,12 +26,13 @@ const ECHOES_MIN: u32 = 2;
 /// How long an audit waits for a lease before it tries again.
 const POSTPONEMENT: Duration = Duration::from_millis(500);
 
-/// The audit that covers both.
+/// Merges two pending audits into one that covers both periods.
 pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
     AuditDue::new(one.since_ms.min(other.since_ms), one.begun_ms.max(other.begun_ms))
 }
 
-/// Whether a session that was heard at this elapsed time of the table has outlived the outage.
+/// Returns whether a packet received at `heard_ms`, in the table's elapsed time, proves that the session has
+/// outlived the outage.
 pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
     Duration::from_millis(heard_ms.saturating_sub(audit.begun_ms)) >= MARGIN
 }
@@ -47,7 +48,7 @@ pub fn gets_echoes(row: &SessionRow) -> bool {
     }
 }
 
-/// What is known about a session's subscriber.
+/// The observed traffic of a session's subscriber.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Activity {
     /// When this node last received anything from the subscriber.
@@ -60,7 +61,7 @@ pub struct Activity {
     pub is_switched: bool,
 }
 
-/// What the tunnel has to do.
+/// An action that the tunnel must perform for the audit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send an LCP Echo-Request.
@@ -74,7 +75,7 @@ pub enum Action {
 /// The audit of one tunnel.
 #[derive(Debug)]
 pub struct Audit {
-    /// A session that was heard from this time on is alive.
+    /// A packet received from this time on proves that its session is alive.
     proof_from: Duration,
     interval: Duration,
     echoes: u32,
@@ -84,7 +85,7 @@ pub struct Audit {
     ends_at: Duration,
 }
 
-/// Ordered by its due time.
+/// A session that has not been proven alive yet. Ordered by the time of its next check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Silent {
     due: Duration,
@@ -92,7 +93,7 @@ struct Silent {
     rounds: u32,
     /// The other nodes' count, once it includes all packets from the time of the outage.
     baseline: Option<u64>,
-    /// The first echo whose reply would exceed the baseline.
+    /// When the first echo was sent whose reply would raise the count above `baseline`.
     probed_at: Option<Duration>,
 }
 
@@ -136,7 +137,7 @@ impl Audit {
         self.postponed_until = now + POSTPONEMENT;
     }
 
-    /// When [`Self::poll_output`] has something.
+    /// Returns when the next action of [`Self::poll_output`] is due.
     pub fn poll_timeout(&self) -> Duration {
         let next = self.silent.first().map_or(self.ends_at, |silent| silent.due);
         next.max(self.postponed_until)
@@ -170,7 +171,8 @@ impl Audit {
                 false => (self.interval, 0),
             };
             let (session, round) = (silent.session, silent.rounds);
-            // A missing report is not silence: the subscriber may be talking to the node that has not reported.
+            // A missing report does not prove inactivity: the subscriber's traffic may pass through the node
+            // that has not reported.
             let is_reported = silent
                 .probed_at
                 .is_some_and(|at| seen.reported_until >= at + MARGIN);

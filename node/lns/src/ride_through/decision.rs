@@ -13,7 +13,7 @@ pub const DELAY: Duration = Duration::from_secs(5);
 /// The time that routers get to move away from a node that has become the route of last resort.
 const CONVERGENCE: Duration = Duration::from_secs(3);
 
-/// A process that was suspended needs this long to hear the other members again.
+/// A process that was suspended needs this long to receive the other members' heartbeats again.
 const LISTEN: Duration = Duration::from_secs(1);
 
 /// Ride-through sends neither Router Advertisements nor DHCPv6 replies, and their lifetimes last at least this long.
@@ -59,10 +59,10 @@ pub struct Forwarded {
 /// What this node does with control messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// The node has a quorum, has only just lost it, or hears a node that can serve in its place.
+    /// The node has a quorum, has only just lost it, or can reach a node that can serve in its place.
     #[default]
     Normal,
-    /// The node acknowledges and discards them.
+    /// The node acknowledges and discards control messages.
     Riding {
         /// The deadline, since boot.
         until: Duration,
@@ -123,7 +123,8 @@ pub struct Decider {
 }
 
 impl Decider {
-    /// Call this several times per second. `forwarded` is called only while the node is on its own.
+    /// Decides the current mode. Call this several times per second. `forwarded` is called only while the
+    /// node has neither a lease nor a better member.
     pub fn decide(
         &mut self,
         now: Duration,
@@ -132,7 +133,7 @@ impl Decider {
     ) -> Decision {
         let has_lease = now < seen.lease_until;
         self.leased_at = self.leased_at.max(seen.lease_until.min(now));
-        // A member that hears a faultless node with a leader does not ride through.
+        // A member that can reach a fully healthy node with a leader does not ride through.
         let is_faultless = has_lease && !seen.health.is_sick() && seen.routes.surely() == Extent::Whole;
         self.note_doubt(now, seen.is_member_missing || !is_faultless);
         if has_lease || seen.forward_until.is_zero() || seen.best_other >= Some(seen.routes.now()) {
@@ -182,7 +183,7 @@ impl Decider {
 
     fn note_traffic(&mut self, now: Duration, forwarded: Forwarded) {
         let before = std::mem::replace(&mut self.forwarded, forwarded);
-        // A stray packet now and then is no evidence.
+        // Occasional stray packets are not evidence.
         self.upstream_only
             .take_if(|period| now >= period.end + UPSTREAM_ONLY_MAX);
         if forwarded.downstream != before.downstream {

@@ -30,15 +30,18 @@ const CANDIDATES_MAX: usize = 256;
 pub struct GapDetector {
     restored_at: Duration,
     in_order_at: Duration,
-    /// `None` where no member can ride through.
+    /// The latest period in which a member may have been riding through, or `None` if ride-through is not
+    /// possible.
     doubt: Option<Range<Duration>>,
-    /// When the last message arrived that was ahead, and by how much.
+    /// The arrival time of the last message with a higher Ns than expected, and the difference in Ns.
     previous: Option<(Duration, u16)>,
-    /// By ascending Ns. The lowest is not enough: if routes flap, another node may have acknowledged it since.
+    /// Sorted by ascending Ns. Tracking only the lowest is not enough: if routes flap, another node may have
+    /// acknowledged it since.
     candidates: Vec<Candidate>,
 }
 
-/// A message that is ahead. Only the copies since the last arrival of any earlier message count.
+/// A message with a higher Ns than expected. Its count of copies restarts whenever an earlier message
+/// arrives.
 #[derive(Debug)]
 struct Candidate {
     ahead: u16,
@@ -49,7 +52,7 @@ struct Candidate {
 }
 
 impl GapDetector {
-    /// For a tunnel that has just been restored from its row.
+    /// Creates the detector for a tunnel that has just been restored from its row.
     pub const fn new(now: Duration) -> Self {
         Self {
             restored_at: now,
@@ -72,7 +75,7 @@ impl GapDetector {
             .then(|| self.in_order_at.max(doubt.start))
     }
 
-    /// The expected message has arrived.
+    /// Records that the expected message has arrived.
     pub fn note_in_order(&mut self, now: Duration) {
         (self.in_order_at, self.candidates) = (now, Vec::new());
     }

@@ -1,6 +1,7 @@
-//! Acknowledges a control message from the tunnel's row alone.
+//! Acknowledges a control message during ride-through, using only the tunnel's row.
 //!
-//! The responder stores nothing and never takes a sequence number, so any number of nodes can answer beside the owner.
+//! The responder writes nothing to the table and never uses up a sequence number, so any number of nodes can
+//! answer in addition to the owner.
 
 use holdfast_cluster::records::TunnelRow;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -20,13 +21,14 @@ const MISSED_MAX: u16 = 8;
 /// Why a datagram is not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
-    /// It needs no acknowledgement, is not authentic, or is a StopCCN, whose retransmission may still reach an owner.
+    /// The message needs no acknowledgement, is not authentic, or is a StopCCN, whose retransmission may
+    /// still reach an owner.
     NotEligible,
-    /// Its Ns or Nr is too far from the row's.
+    /// The message's Ns or Nr is too far from the row's.
     OutOfRange,
 }
 
-/// The sequence numbers of a row.
+/// Returns the control channel's sequence numbers as stored in the row.
 pub fn progress(row: &TunnelRow) -> Progress {
     Progress {
         received: row.nr as u16,

@@ -16,10 +16,11 @@ use crate::profile::Profile;
 use crate::reason;
 use crate::tunnel::SessionRequest;
 
-/// What authentication and address assignment granted.
+/// The result of a successful authentication and address allocation.
 #[derive(Clone, Debug)]
 pub struct Grant {
-    /// What was decided; goes into the row, but for what is asked for by name and stands here below.
+    /// The authorized settings. They are stored in the row, except for the address assignments, whose results
+    /// are in the fields below.
     pub profile: Profile,
     /// The subscriber's address; `None` gives no IPv4.
     pub address: Option<Ipv4Addr>,
@@ -29,16 +30,17 @@ pub struct Grant {
     pub delegated_prefix: Option<Ipv6Net>,
     /// The LNS's own IPv4 address in the session.
     pub local: Ipv4Addr,
-    /// Name servers offered in IPCP.
+    /// DNS servers offered in IPCP.
     pub dns: [Option<Ipv4Addr>; 2],
-    /// A stale session of the same user whose place this one takes.
+    /// A stale session of the same user that this session replaces.
     pub replaces: Option<SessionKey>,
-    /// What of it was somebody else's until a moment ago.
+    /// Granted networks that are still in hold-down for another user.
     pub inherits: Vec<Inherited>,
 }
 
 impl Grant {
-    /// Of somebody whom another LNS serves ([`Profile::next`]): nothing is given to him here.
+    /// Creates a grant without addresses, for a subscriber that is switched to another LNS
+    /// ([`Profile::next`]).
     pub fn elsewhere(profile: Profile) -> Self {
         Self {
             profile,
@@ -53,21 +55,22 @@ impl Grant {
     }
 }
 
-/// Why a subscriber does not come in, as far as he is told.
+/// A rejected login: the reply to the subscriber and the reason for operators.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Denial {
-    /// What goes into the CHAP Failure or PAP Nak.
+    /// The message in the CHAP Failure or PAP Nak.
     pub message: Vec<u8>,
-    /// The `E=` number of MS-CHAP, unless it is the usual one.
+    /// The MS-CHAP `E=` error code, or `None` for the default.
     pub ms_chap_error: Option<u16>,
-    /// Nobody could judge: he may well come in later.
+    /// Whether authentication was unavailable, so that a later attempt may succeed.
     pub is_temporary: bool,
-    /// What support is told.
+    /// The detailed reason for support staff.
     pub reason: Reason,
 }
 
 impl Denial {
-    /// The subscriber hears `message`, support the rest.
+    /// Creates a denial. `message` is sent to the subscriber; `why` and `detail` are recorded for support
+    /// staff.
     pub fn new(message: impl Into<Vec<u8>>, why: Why, detail: impl AsRef<[u8]>) -> Self {
         Self {
             message: message.into(),
@@ -87,7 +90,7 @@ impl From<Vec<u8>> for Denial {
 }
 
 impl Session {
-    /// The subscriber is who they say and has an address.
+    /// Accepts the login and starts the NCPs with the granted addresses.
     pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
         if !self.prepare_mppe(now, serial, &mut grant) {
             return;
@@ -112,8 +115,8 @@ impl Session {
         self.settle(now);
     }
 
-    /// IPv6 for whoever has a prefix, or an identifier set for them, if the link can carry it (RFC 8200 §5). Ours is the same in all
-    /// sessions.
+    /// Returns the IPV6CP settings if the grant has a prefix or an interface identifier, and the MTU is large
+    /// enough (RFC 8200 §5). The local identifier is the same in all sessions.
     pub(super) fn ipv6cp(&mut self, grant: &mut Grant) -> Option<Ipv6cpConfig> {
         let set = grant.profile.interface_id;
         let has_prefix = grant.link_prefix.is_some() || grant.delegated_prefix.is_some();
@@ -131,7 +134,7 @@ impl Session {
         })
     }
 
-    /// Whether the link can carry IPv6.
+    /// Returns whether the link's MTU is large enough for IPv6, and reports it if not.
     pub(super) fn has_room_for_ipv6(&mut self, grant: &Grant) -> bool {
         let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
         let overhead = match grant.profile.mppe.unwrap_or_default() {
@@ -146,7 +149,7 @@ impl Session {
         mtu >= ipv6::MIN_MTU
     }
 
-    /// The subscriber is refused; the text goes to them.
+    /// Rejects the login and sends the denial's message to the subscriber.
     pub fn handle_refusal(&mut self, now: Now, serial: u32, denial: impl Into<Denial>) {
         let Denial {
             message,
@@ -158,7 +161,7 @@ impl Session {
         self.reason = Some(reason)
             .filter(|reason| reason.why() != Why::Unknown)
             .map(Box::new);
-        // Whoever hears of it may hang up before we do.
+        // Give the tunnel the reason first, because the peer may hang up as soon as it is rejected.
         if let Some(reason) = self.reason.as_deref() {
             let refused = reason::of_user(reason.clone(), &self.name);
             self.commands
@@ -176,7 +179,7 @@ impl Session {
     }
 }
 
-/// IPv4 for whoever has an address.
+/// Returns the IPCP settings if the grant has an IPv4 address.
 fn ipcp(grant: &Grant) -> Option<IpcpConfig> {
     grant.address.map(|peer| IpcpConfig {
         local: grant.local,

@@ -1,4 +1,4 @@
-//! A session's part in MPPE: it has the link negotiate, and stores the key positions that the packet thread reports.
+//! MPPE in a session: starts the negotiation, and stores the key positions that the packet thread reports.
 
 use std::sync::Arc;
 
@@ -53,7 +53,8 @@ impl Session {
         }
     }
 
-    /// The peer has sent a frame for which [`mppe::is_complaint`] holds. `sent` counts the packets that it was sent.
+    /// Handles a frame for which [`mppe::is_complaint`] is true, and closes the session if the keys are out
+    /// of sync. `sent` is the number of packets sent to the peer.
     pub fn note_complaint(&mut self, now: Now, sent: u64) {
         if self.link.mppe_status() != Status::On {
             return;
@@ -80,7 +81,8 @@ impl Session {
         let lacks_keys = mode != Mode::Off && keys.is_none() && !self.is_ppp_client();
         let may_restart = lacks_keys && grant.profile.ms_chap_success.is_none();
         if may_restart && let Some(config) = preferring_ms_chap(self.link.config()) {
-            // Only the user name has shown that MPPE is needed. The peer has no answer yet, so it follows a new LCP.
+            // The need for MPPE became known only with the user name. The peer has no authentication result
+            // yet, so it accepts a restart of LCP.
             self.link = Link::start(now.monotonic, Arc::new(config), None, self.entropy.seed());
             self.is_judged = false;
             self.settle(now);
@@ -95,7 +97,8 @@ impl Session {
         true
     }
 
-    /// Writes the MPPE state into the row of a link that opens. If only a network protocol has opened again, the keys go on.
+    /// Writes the MPPE state into the row of a link that opens. If only an NCP has reopened, the stored keys
+    /// remain in use.
     pub(super) fn write_mppe(&self, ppp: &mut PppRow, before: Option<&PppRow>) {
         let stored = before.and_then(mppe::checkpoint);
         let checkpoint = match self

@@ -1,4 +1,4 @@
-//! How far a call that is not online has come, for support staff.
+//! Reports the setup phase of a call that is not online yet, for support staff.
 
 use holdfast_cluster::records::{Reason, Why};
 
@@ -9,30 +9,30 @@ use crate::{ending, reason};
 /// What a call is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The router, to finish LCP.
+    /// Waiting for the CPE to finish LCP.
     Lcp,
-    /// The router, to send its user name and password.
+    /// Waiting for the CPE's user name and password.
     Authentication,
-    /// Its turn to be authenticated: the line redials too often, or an earlier session is being checked.
+    /// Authentication is delayed, because the line redials too often or an earlier session is being checked.
     Held,
-    /// A RADIUS server.
+    /// Waiting for a RADIUS server.
     Radius,
-    /// The router, to finish IPCP or IPV6CP.
+    /// Waiting for the CPE to finish IPCP or IPV6CP.
     Ncp,
-    /// The next LNS.
+    /// Waiting for the next LNS.
     Switching,
-    /// Its end.
+    /// The call is being terminated.
     Terminating,
 }
 
-/// See the module.
+/// The setup status of a call that is not online yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
-    /// What it is waiting for.
+    /// What the call is waiting for.
     pub phase: Phase,
-    /// The name that the router has sent, authenticated or not.
+    /// The name that the CPE has sent, authenticated or not.
     pub user: Vec<u8>,
-    /// What is already known to be wrong.
+    /// The failure reason, if one is already known.
     pub problem: Option<Reason>,
 }
 
@@ -52,7 +52,7 @@ impl Phase {
 }
 
 impl Session {
-    /// How far it has come. `is_at_radius`: the shell has sent its request to a server.
+    /// Returns the call's setup status. `is_at_radius` is whether the Access-Request has been sent.
     pub fn progress(&self, is_at_radius: bool) -> Progress {
         let is_established = self.link.is_established();
         let phase = match () {
@@ -70,8 +70,8 @@ impl Session {
         }
     }
 
-    /// Records that RADIUS is overdue, or with `None` that it no longer is. Many routers hang up before we stop waiting; the history
-    /// then blames RADIUS and not the router.
+    /// Records that the RADIUS reply is overdue, or clears that with `None`. Many CPEs hang up before our own
+    /// timeout. The history then shows RADIUS as the cause, and not the CPE.
     pub fn set_radius_overdue(&mut self, overdue: Option<Reason>) {
         let is_free = self
             .reason
@@ -85,7 +85,8 @@ impl Session {
         }
     }
 
-    /// Keeps the text of a Terminate-Request with which the peer refuses the link. Windows sends binary data instead.
+    /// Stores the text of a Terminate-Request with which the peer refuses the link. Binary data, which
+    /// Windows sends, is ignored.
     pub(super) fn note_terminate_text(&mut self, packet: &[u8]) {
         let [_, _, high, low, ..] = *packet else { return };
         let text = packet

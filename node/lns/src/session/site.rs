@@ -1,7 +1,7 @@
-//! A line of our own: we have dialled out, and are the subscriber at the far end.
+//! The PPP client side of a site-to-site tunnel, where this node acts as a subscriber of the remote LNS.
 //!
-//! What the line is held to says the configuration, as a [`Grant`] does of a subscriber. Addresses are the far end's to give, so what of them
-//! stands in the grant is what we ask for.
+//! The link's settings come from the configuration, in the form of a [`Grant`]. The remote LNS assigns the
+//! addresses, so the grant only determines which addresses are requested.
 
 use std::net::Ipv4Addr;
 
@@ -13,7 +13,7 @@ use crate::ipv6::{Delegation, net};
 use crate::kind::{PppRole, SessionKind};
 use crate::{Now, granted, reason, rows};
 
-/// What IPCP begins with: the far end gives us an address and has its own.
+/// The initial IPCP settings. The remote LNS supplies both addresses.
 const ANY: IpcpConfig = IpcpConfig {
     local: Ipv4Addr::UNSPECIFIED,
     peer: Ipv4Addr::UNSPECIFIED,
@@ -28,7 +28,7 @@ impl Session {
         }
     }
 
-    /// The network protocols that we want.
+    /// Returns the settings of the NCPs that the client requests.
     pub(super) fn wishes(&mut self, grant: &Grant) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
         let ipcp = grant.profile.ipv4.as_ref().map(|_| ANY);
         let wants_ipv6 = grant.profile.link_prefix.is_some() && self.has_room_for_ipv6(grant);
@@ -40,12 +40,12 @@ impl Session {
         (ipcp, ipv6cp)
     }
 
-    /// The far end does not let us in.
+    /// Records that the remote LNS has rejected our login.
     pub(super) fn on_turned_away(&mut self, text: &[u8]) {
         self.reason = Some(reason::of(Why::SiteRefused, text).into());
     }
 
-    /// The row has changed: once IPv6 is open, a prefix is asked for.
+    /// Starts or stops prefix delegation after the row has changed, depending on whether IPV6CP is open.
     pub(super) fn follow_delegation(&mut self, now: Now) {
         let Some(site) = SessionKind::of(&self.row).site().filter(|site| site.wants_prefix) else {
             return;
@@ -59,7 +59,7 @@ impl Session {
         }
     }
 
-    /// An IPv6 packet of the far end for us.
+    /// Handles an IPv6 packet that the remote LNS has addressed to this node.
     pub(super) fn hear_far_end(&mut self, now: Now, packet: &[u8]) {
         self.link.note_received(now.monotonic);
         let duid = self.duid;

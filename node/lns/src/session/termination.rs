@@ -12,26 +12,27 @@ use crate::tunnel::SessionRequest;
 use crate::{Now, rows};
 
 impl Session {
-    /// Says why it is about to be ended, before that is done.
+    /// Sets the disconnect reason, unless one is already set. Call it before closing the session.
     pub fn give_reason(&mut self, reason: Reason) {
         self.reason.get_or_insert(reason.into());
     }
 
-    /// Ends the link for a reason of ours: LCP Terminate, then the call is cleared.
+    /// Closes the session from this side: sends an LCP Terminate-Request, then clears the call.
     pub fn close(&mut self, now: Now, cause: Cause) {
         self.note_ending(cause);
         self.link.close(now.monotonic, cause);
         self.settle(now);
     }
 
-    /// The LAC may clear the call as soon as the subscriber hears of the end.
+    /// Gives the tunnel the reason in advance, because the LAC may clear the call as soon as PPP starts to
+    /// terminate.
     pub(super) fn note_ending(&mut self, cause: Cause) {
         let (_, end) = self.end(cause);
         let ending = SessionRequest::Ending(end);
         self.commands.push_back(Command::Request(ending));
     }
 
-    /// Why it ends, where the link says `cause`.
+    /// Returns the detailed disconnect reason for a link that ends with `cause`.
     pub fn reason(&self, cause: Cause) -> Reason {
         let reason = match (
             self.reason
@@ -57,7 +58,7 @@ impl Session {
         }
     }
 
-    /// How the LAC is told, and how everybody else is.
+    /// Builds the CDN for the LAC, and the cause and reason for accounting and the history.
     fn end(&self, cause: Cause) -> (Cdn, End) {
         let (mut cdn, terminate_cause) = rows::cdn(cause);
         if self.link.mppe_status() == Status::Refused {

@@ -20,7 +20,7 @@ fn born(seed: u64) -> Session {
     session
 }
 
-/// An open session that asks for a sign of life every 20 s, and counts on one in any.
+/// Restores an open session that sends an LCP echo every 20 s.
 fn born_open() -> Session {
     let ncp = NcpRow {
         protocol: 0x8021,
@@ -48,7 +48,7 @@ fn born_open() -> Session {
     Session::born(NOW, Arc::default(), Arc::new(row), None, 1)
 }
 
-/// Lets an hour pass in which the subscriber answers no echo; whether the session outlives that.
+/// Returns whether the session survives an hour in which the subscriber answers no echo.
 fn survives(mut meanwhile: impl FnMut(&mut Session, Duration)) -> bool {
     let mut session = born_open();
     while let Some(at) = session

@@ -1,4 +1,4 @@
-//! Incoming calls that the peer requests, and the ids of all.
+//! Handles the peer's incoming calls, and allocates the session IDs of all calls.
 
 use std::sync::Arc;
 
@@ -11,12 +11,13 @@ use crate::kind::L2tpCall;
 use crate::reason::{self, End};
 use crate::{Now, rows, terminate_cause, v3};
 
-/// Draws of a session id before the tunnel counts as full. With half of the ids in use, 64 draws fail once in 2^64.
+/// Random session IDs to try before the tunnel is considered full. With half of the IDs in use, all 64 tries
+/// fail with probability 2^-64.
 const SESSION_ID_DRAWS: u32 = 64;
 
 impl Tunnel {
-    /// The Ns of the oldest control message that the peer has not acknowledged, and how many there are. The row cannot tell: an
-    /// acknowledgement is only written with the next change.
+    /// Returns the Ns of the oldest unacknowledged control message, and the number of such messages. The row
+    /// may be outdated, because an acknowledgement is written only with the next change.
     pub fn unacknowledged(&self) -> (u16, u16) {
         let progress = self.connection.progress();
         (
@@ -52,7 +53,7 @@ impl Tunnel {
             Err(why) => return self.refuse_call(now, icrq, why, why.incoming_result()),
         };
         let mut row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
-        // The Remote End ID says which circuit is called, and RADIUS gets it as the Called-Station-Id.
+        // The Remote End ID identifies the called circuit, and is sent to RADIUS as the Called-Station-Id.
         if let Some(wire) = self
             .connection
             .pseudowire(session)
@@ -70,7 +71,7 @@ impl Tunnel {
         self.changes.push_back(put(row, None));
     }
 
-    /// Why the peer gets no further call now, whether incoming or outgoing.
+    /// Returns why the peer's new calls, incoming or outgoing, are currently refused.
     pub(super) fn call_refusal(&self) -> Option<CallRefusal> {
         let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);
         let foreign = match self.purpose {
@@ -83,7 +84,8 @@ impl Tunnel {
         foreign.or(self.calls_refused).or(full)
     }
 
-    /// A free id, drawn at random: unpredictable, and late data of an old session finds no new one.
+    /// Picks a free session ID at random, so that it is unpredictable and late packets of an old session do
+    /// not reach a new one.
     pub(super) fn draw_session_id(&mut self) -> Option<SessionId> {
         (0..SESSION_ID_DRAWS)
             .filter_map(|_| SessionId::new(self.entropy.next_u16()))
@@ -122,7 +124,7 @@ impl Tunnel {
         })
     }
 
-    /// A call has ended without a request of its session.
+    /// Handles a call that the peer or the L2TP layer has ended.
     pub(super) fn on_call_closed(&mut self, now: Now, session: SessionId, how: &CallEnd) {
         let was_connected = !self.waiting.contains_key(&session);
         if !was_connected {

@@ -23,7 +23,7 @@ pub trait CircuitPolicy: Debug {
     /// The result code for the CDN.
     fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode>;
 
-    /// The name of the pseudowire that is meant, even if the request is refused.
+    /// Returns the name of the requested pseudowire, even if the request is refused.
     fn name(&self, _requested: &Pseudowire) -> Option<String> {
         None
     }
@@ -63,7 +63,7 @@ impl Tunnel {
         {
             let status = if is_down { ATTACHMENT_FAULT } else { ACTIVE };
             if self.connection.send_circuit_status(session, status).is_err() {
-                // The row stays as it is, so the order will be repeated.
+                // The row is unchanged, so the caller will repeat the command.
                 return;
             }
         }
@@ -85,7 +85,7 @@ impl Tunnel {
         }
     }
 
-    /// The pseudowire for the peer's request. If there is none, the request has been refused.
+    /// Looks up the pseudowire that the peer requests. If that fails, refuses the call and returns `None`.
     pub(super) fn find_circuit(
         &mut self,
         now: Now,
@@ -104,7 +104,7 @@ impl Tunnel {
             )),
         };
         let refuse = |result: &ResultCode| {
-            // A full queue keeps the CDN back; the peer clears the call when its own timers run out.
+            // If the queue is full, no CDN is sent, and the peer clears the call when its own timers expire.
             let _ = self
                 .connection
                 .reject_call(now.monotonic, peer, Cdn::new(result.clone()));
@@ -125,7 +125,7 @@ impl Tunnel {
         ethernet::open(now, &mut row);
         self.complete(session, &mut row);
         self.under_way.put(session, &row);
-        // Numbers begin at the end of the block that a node first sees.
+        // A node starts its sequence numbers at the end of the first reserved block that it sees.
         row.sequence_reserved = first_number;
         self.put_circuit(session, row.clone());
         if row.sequencing_required {
@@ -158,7 +158,7 @@ impl Tunnel {
         )
     }
 
-    /// Removes a static pseudowire's tunnel, which has no peer to tell.
+    /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.
     pub(super) fn end_static(&mut self, end: End) {
         if !std::mem::replace(&mut self.abandoned, true) {
             self.end = end;

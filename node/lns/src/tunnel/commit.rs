@@ -13,7 +13,7 @@ use super::{Command, Release, Tunnel};
 use crate::{Now, rows};
 
 impl Tunnel {
-    /// The table's answer to the change of `revision`.
+    /// Handles the table's acceptance or refusal of the change with this `revision`.
     pub fn handle_verdict(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
         match refusal {
             None => {
@@ -24,7 +24,7 @@ impl Tunnel {
         }
     }
 
-    /// The row has this revision: what was held for it may leave.
+    /// Releases the output that was held for all changes up to `revision`.
     pub(super) fn release(&mut self, now: Now, revision: u64) {
         while let Some(accepted) = self.proposals.pop_accepted(now.monotonic, revision) {
             self.connection.accept(now.monotonic, accepted.on_accept.progress);
@@ -33,27 +33,29 @@ impl Tunnel {
         }
     }
 
-    /// How long the table last took to accept a change, as far as this tunnel knows.
+    /// Returns the most recent commit latency known to this tunnel.
     pub fn table_took(&self) -> Duration {
         self.proposals.table_took()
     }
 
-    /// It took another tunnel so long just now: what is proposed from here on is not repeated sooner.
+    /// Sets the commit latency that another tunnel has just measured, so that new proposals are not
+    /// resubmitted too early.
     pub fn set_table_took(&mut self, took: Duration) {
         self.proposals.set_table_took(took);
     }
 
-    /// The table's answer to [`Command::ProposeRemoval`].
+    /// Handles the table's result for [`Command::ProposeRemoval`].
     pub fn handle_removal(&mut self, now: Now, refusal: Option<String>) {
         match refusal {
             None => self.commands.push_back(Command::Finished),
-            // Table time runs a step behind ours: ask again.
+            // Table time lags one step behind the local clock, so retry.
             Some(_) => self.removal_at = Some(now.monotonic + Duration::from_secs(1)),
         }
     }
 
-    /// One change for all that has happened since the last one. If more sessions changed than one may carry there are several,
-    /// and the last one brings what the peer sees: Nr, our messages, and all that waits for acceptance.
+    /// Proposes everything that has changed since the last proposal. If too many sessions changed for one
+    /// proposal, it is split. The last part then carries everything that the peer can see: Nr, our messages
+    /// and the held output.
     pub(super) fn propose(&mut self, now: Now) {
         while self.interruption.is_none() && self.has_changed() {
             let last = self.changes.len() <= SESSION_CHANGES_MAX;
@@ -130,15 +132,15 @@ impl Tunnel {
         }
     }
 
-    /// The change of state, if there is one.
+    /// Returns the update for the tunnel's row if the tunnel's state has changed.
     pub(super) fn update(&mut self, now: Now) -> Option<TunnelUpdate> {
         let state = self.state_now();
         if state == self.state {
             return None;
         }
         let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
-        // A tombstone goes on acknowledging; without a peer, or with one that has forgotten the tunnel, there is nothing
-        // to acknowledge.
+        // A tombstone keeps acknowledging retransmissions. That is unnecessary if the peer is gone or has
+        // forgotten the tunnel.
         let mourned = !self.abandoned && !self.connection.is_finished();
         self.deadline_ms = match state {
             TunnelState::HalfOpen | TunnelState::Established => 0,

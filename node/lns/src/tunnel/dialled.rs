@@ -1,9 +1,10 @@
-//! A tunnel that we have opened to another LNS, and the calls that we bring through it (RFC 2661 §7.4.1): sessions that are passed on, or one
-//! line of our own, with which its tunnel begins and ends.
+//! Outbound tunnels to another LNS, and the calls that this node places in them (RFC 2661 §7.4.1). Such a
+//! tunnel carries either switched sessions, or one site-to-site call with which it opens and closes.
 //!
-//! Each has a row of its own, which names the session that it carries, or the line. It exists from the ICRQ on; while the tunnel is not open there is
-//! none. The ICCN is known to this core alone, since it may hold a password: a call that was not answered before a rebirth is
-//! given up, and whoever wanted it asks again.
+//! Each call has its own row, which names its inbound leg or its site. The row is written with the ICRQ, so
+//! it does not exist until the tunnel is established. The prepared ICCN is kept only in memory, because it
+//! may contain a password. A call that is still unanswered when the tunnel is restored is therefore cleared,
+//! and its requester retries.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,24 +28,25 @@ use crate::kind::{L2tpCall, Leg, SessionKind};
 use crate::reason::{self, End};
 use crate::{Now, passing, rows, terminate_cause, v3};
 
-/// One that carries no call is closed after this long: its `[[forward]]` may be gone.
+/// An outbound tunnel without calls is closed after this time, because its `[[forward]]` may have been
+/// removed.
 const IDLE: Duration = Duration::from_secs(300);
 
 /// An established tunnel gets no new calls once a message has been unacknowledged for this long: its peer may have restarted. Its sessions
 /// stay, and it gets calls again with the next acknowledgement.
 const STALLED: Duration = Duration::from_secs(4);
-/// The same for a tunnel that is still half-open, whose SCCRQ is retransmitted ever more rarely.
+/// The stall timeout of a half-open tunnel, whose SCCRQ is retransmitted with growing backoff.
 const STALLED_HALF_OPEN: Duration = Duration::from_secs(10);
 
-/// What a line of our own claims to carry, bit/s: it is as fast as the way there.
+/// The connect speed in bit/s that a site-to-site call reports. The real speed is that of the network path.
 pub(super) const SPEED: u32 = 1_000_000_000;
 
-/// A call to be brought.
+/// A request to place the outbound call of a switched session.
 #[derive(Clone, Debug)]
 pub struct Bring {
-    /// The session that is to be passed on.
+    /// The inbound leg that is being switched.
     pub caller: Caller,
-    /// What the other LNS is told.
+    /// The ICRQ and ICCN for the next LNS.
     pub dial: Dial,
 }
 
@@ -56,15 +58,15 @@ pub(super) enum OwnCall {
     Outgoing(Ocrq),
 }
 
-/// The state that only a dialled tunnel needs.
+/// The state that only an outbound tunnel needs.
 #[derive(Debug)]
 pub(super) struct Dialling {
     peer: Option<SocketAddr>,
-    /// The peer has answered from another port than the one that was dialled.
+    /// Whether the peer has answered from a different port than the dialled one.
     has_moved: bool,
-    /// The row has the state of L2TPv3, which the peer's answer replaces.
+    /// Whether the SCCRQ offered L2TPv3. The row then has L2TPv3 state, which the peer's answer replaces.
     offered_v3: bool,
-    /// The last acknowledged Ns, and when the tunnel stalls if that stays so.
+    /// The last acknowledged Ns, and when the tunnel stalls unless that Ns advances.
     stalls: Option<(u16, Duration)>,
 }
 
@@ -79,12 +81,13 @@ impl Dialling {
     }
 }
 
-/// Records in a first row which endpoint is dialled, since `peer` does not tell a DNS name.
+/// Stores the dialled endpoint in a tunnel's first row, because `peer` cannot hold a DNS name.
 pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
     row.set_dialled_endpoint(endpoint.to_string());
 }
 
-/// What [`note_endpoint`] recorded; the peer for a row of an earlier release. `None` for the tunnel of a LAC.
+/// Returns the endpoint that [`note_endpoint`] stored, or the peer's address for a row of an earlier release.
+/// Returns `None` for a tunnel that a LAC opened.
 pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
     let peer = row
         .peer
@@ -95,7 +98,8 @@ pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
     Some(noted.unwrap_or(Endpoint::Address(peer)))
 }
 
-/// The first row of a tunnel `local` that we open from one address to another, with the SCCRQ in it. `name` is that of its `[[forward]]` or `[[site]]`.
+/// Builds the first row of the outbound tunnel `local`, including the SCCRQ. `name` is the name of its
+/// `[[forward]]` or `[[site]]`.
 pub fn first_row(
     now: Now,
     settings: Settings,
@@ -119,10 +123,10 @@ pub fn first_row(
 }
 
 impl Tunnel {
-    /// A control message from the peer's IP address. An LNS may answer our SCCRQ from any port, which is its port from then on
-    /// (RFC 2661 §8.1).
+    /// Handles a control message from the peer's IP address. An LNS may answer our SCCRQ from any port, which
+    /// is then used for the rest of the tunnel (RFC 2661 §8.1).
     pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
-        // V-49
+        // A static pseudowire accepts no control messages (V-49).
         if self.purpose == Purpose::Static {
             return self.count(Occurrence::ControlDropped);
         }
@@ -134,7 +138,7 @@ impl Tunnel {
             return self.count(Occurrence::ControlDropped);
         }
         self.receive(now, datagram);
-        // A bare acknowledgement does not settle the port.
+        // A bare acknowledgement does not determine the port.
         if has_answered(self)
             && let Some(dialling) = &mut self.dialling
         {
@@ -147,12 +151,12 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Where the messages of a tunnel that we opened go.
+    /// Returns the peer's current address, for an outbound tunnel.
     pub fn dialled_peer(&self) -> Option<SocketAddr> {
         self.dialling.as_ref()?.peer
     }
 
-    /// From when on a tunnel that we opened is to get no new calls, unless its peer answers before.
+    /// Returns when an outbound tunnel stops getting new calls, unless its peer answers first.
     pub fn stalls_at(&self) -> Option<Duration> {
         self.dialling.as_ref()?.stalls.map(|(_, at)| at)
     }
@@ -172,8 +176,8 @@ impl Tunnel {
         dialling.stalls = unchanged.or(Some((since, now.monotonic + limit)));
     }
 
-    /// Brings a call, as soon as the tunnel is open. What becomes of it stands in its row; where it never had one, in a
-    /// [`Command::NotBrought`].
+    /// Places an outbound call as soon as the tunnel is established. The result appears in the call's row, or
+    /// in a [`Command::NotBrought`] if the call never got a row.
     pub fn bring(&mut self, now: Now, bring: Bring) {
         let Bring { caller, dial } = bring;
         if self
@@ -182,14 +186,16 @@ impl Tunnel {
             })
             .is_none()
         {
-            // It has just been filled or closed, and whoever wanted it asks again at once.
+            // The tunnel has just become full or closed. The empty reason makes the requester retry
+            // immediately.
             let reason = Reason::default();
             self.commands.push_back(Command::NotBrought { caller, reason });
         }
         self.settle(now);
     }
 
-    /// Brings the call of a line of our own, unless it is there. The tunnel is closed with it.
+    /// Places the call of a site-to-site tunnel, unless it already exists. The tunnel closes when that call
+    /// ends.
     pub fn dial_out(&mut self, now: Now, site: Site, v3: Option<&v3::Dialling>) {
         if self.is_up() && self.sessions.is_empty() {
             let dial = own_call(self.entropy.next_u64() as u32);
@@ -208,25 +214,27 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// The tunnel carries a site's call. If we have opened the tunnel, that is all it is for.
+    /// Marks an outbound tunnel as dedicated to one site's call.
     pub(super) fn note_site(&mut self) {
         if self.dialling.is_some() {
             self.purpose = Purpose::Site;
         }
     }
 
-    /// Whether the tunnel is open, or may be yet.
+    /// Returns whether the tunnel is half-open or established.
     pub(super) fn is_up(&self) -> bool {
         matches!(self.state_now(), TunnelState::HalfOpen | TunnelState::Established)
     }
 
-    /// The peer wants to open a tunnel to us while we open this one: whose goes on (RFC 2661 §4.4.3)?
+    /// Resolves the tie when the peer's SCCRQ arrives while this tunnel to it is being opened
+    /// (RFC 2661 §4.4.3).
     pub fn cross(&mut self, now: Now, sccrq: &Sccrq) {
         self.connection.resolve_tie(now.monotonic, sccrq);
         self.settle(now);
     }
 
-    /// Returns the session's ID, if there was room for the call. `mark` says in its row whose it is.
+    /// Places a call and returns its session ID, or `None` if the tunnel cannot take it. `mark` writes the
+    /// call's purpose into the row.
     pub(super) fn place(
         &mut self,
         now: Now,
@@ -260,21 +268,23 @@ impl Tunnel {
         Some(id)
     }
 
-    /// A line of our own is over, and so is its tunnel: it is dialled anew from the beginning, perhaps to another address.
+    /// Closes a site-to-site tunnel whose call has ended. The site is then redialled from scratch, possibly
+    /// at another address.
     pub(super) fn close_with_call(&mut self, now: Now) {
         let has_one_call = match self.purpose {
             Purpose::Site => true,
             Purpose::Access | Purpose::Switching | Purpose::Ethernet | Purpose::Static => false,
         };
         if has_one_call && self.sessions.is_empty() && self.is_up() {
-            // Why the line is over stands in its removal; with the tunnel it would go for the tunnel's reason.
+            // Propose the call's removal first, so that it keeps its own reason instead of getting the
+            // tunnel's.
             self.propose(now);
             let result = ResultCode::with_error(stop_result::GENERAL_REQUEST, error_code::NONE, "no calls");
             self.connection.close(now.monotonic, result);
         }
     }
 
-    /// Another line to the same site does the work of this one.
+    /// Closes this tunnel because another link to the same site makes it redundant.
     pub fn close_spare(&mut self, now: Now) {
         let result = ResultCode::with_error(stop_result::GENERAL_REQUEST, error_code::NONE, reason::SPARE);
         let end = End {
@@ -284,7 +294,7 @@ impl Tunnel {
         self.close(now, result, end);
     }
 
-    /// Who was to be passed on has gone elsewhere: his call is given up, if it was not answered yet.
+    /// Cancels the outbound call of the session `inbound`, if it has not been answered yet.
     pub fn give_up_brought(&mut self, now: Now, inbound: SessionIds) {
         let is_its_leg = |row| {
             SessionKind::of(row)
@@ -307,7 +317,7 @@ impl Tunnel {
         }
     }
 
-    /// The tunnel is open: the table hears of the calls that have waited for it.
+    /// Proposes the rows of the calls that were waiting for the tunnel to be established.
     pub(super) fn say_brought(&mut self) {
         for id in std::mem::take(&mut self.unsaid) {
             let row = self.waiting.get(&id).cloned();
@@ -333,7 +343,8 @@ impl Tunnel {
         }
     }
 
-    /// The tunnel to the next LNS has closed, or never opened. Calls that have no row yet are told directly.
+    /// Handles a tunnel to the next LNS that has closed or failed to open. Calls without a row are reported
+    /// by a command.
     pub(super) fn on_next_lns_closed(&mut self, closed: &CloseReason) {
         let why = match self.state == TunnelState::Established {
             true => Why::OnwardCleared,
@@ -354,7 +365,7 @@ impl Tunnel {
         }
     }
 
-    /// The tunnel to a site has closed. Its peer is not a LAC, so the reason must not blame one.
+    /// Adjusts the reason of a site's closed tunnel, so that it does not refer to a LAC.
     pub(super) fn on_site_closed(&mut self) {
         let why = match self.end.reason.why() {
             Why::LacClosedTunnel => Why::SiteCleared,
@@ -364,7 +375,7 @@ impl Tunnel {
         self.end.reason.why = why.into();
     }
 
-    /// Only the side that has opened a tunnel closes it for being idle.
+    /// Starts or stops the idle timer. Only the side that has opened a tunnel closes it for being idle.
     pub(super) fn watch_idle(&mut self, now: Now) {
         let is_idle =
             self.dialling.is_some() && self.state == TunnelState::Established && self.sessions.is_empty();
@@ -379,7 +390,7 @@ impl Tunnel {
         }
     }
 
-    /// After a birth: nobody knows any more what was to be said of a call that had no answer.
+    /// Clears our unanswered calls after a restore, because their prepared ICCNs are not stored.
     pub(super) fn give_up_unanswered(&mut self, now: Now) {
         let is_ours = |row: &SessionRow| L2tpCall::of(row).initiator == Initiator::Local;
         let unanswered = self.waiting.iter().filter(|(_, row)| is_ours(row));
@@ -389,14 +400,15 @@ impl Tunnel {
             let _ = self.connection.close_call(now.monotonic, id, cdn);
             let end = End {
                 terminate_cause: terminate_cause::NAS_REBOOT,
-                // Nobody is to blame: whoever wanted it asks again at once.
+                // The empty reason blames no peer, and makes the requester retry immediately.
                 reason: Reason::default(),
             };
             self.forget_session(now, id, end);
         }
     }
 
-    /// What the peer of a tunnel of ours has told in its SCCRP. It `is_new` when the tunnel stops being half-open.
+    /// Builds the row update from the SCCRP of an outbound tunnel. `is_new` is true when the tunnel leaves
+    /// the half-open state.
     pub(super) fn answer_of_peer(&self, is_new: bool) -> TunnelUpdate {
         let (peer, id) = (self.connection.peer(), rows::peer_tunnel_id(&self.connection));
         let (Some(dialling), Some(id), true) = (&self.dialling, id, is_new) else {
@@ -420,7 +432,7 @@ impl Tunnel {
     }
 }
 
-/// The call of a line of our own: there is nothing to say of a line.
+/// Builds a minimal ICRQ and ICCN, for a site or pseudowire call that has no access line to describe.
 pub(super) fn own_call(serial: u32) -> Dial {
     Dial {
         icrq: Icrq {
@@ -458,7 +470,7 @@ pub fn tie_breaker(row: &TunnelRow) -> Option<u64> {
         .filter(|_| row.state() == TunnelState::HalfOpen)
 }
 
-/// Why an outbound leg has ended. It keeps the CDN, which is relayed to the LAC.
+/// Builds the reason why an outbound leg has ended. It includes the CDN, which is relayed to the LAC.
 pub(super) fn reason_of_outbound_leg(end: &CallEnd) -> Reason {
     Reason {
         why: Why::OnwardCleared.into(),
@@ -467,7 +479,7 @@ pub(super) fn reason_of_outbound_leg(end: &CallEnd) -> Reason {
     }
 }
 
-/// The peer's CDN, or ours, as it would be sent.
+/// Encodes the CDN that ended the call, whichever side sent it.
 fn encoded(end: &CallEnd) -> Vec<u8> {
     let cdn = match end {
         CallEnd::Peer(Some(cdn)) => Cdn::clone(cdn),

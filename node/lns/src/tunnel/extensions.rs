@@ -18,12 +18,13 @@ use crate::{Now, terminate_cause};
 pub type ExtensionLists = BTreeMap<Option<SessionId>, Extensions>;
 
 impl Tunnel {
-    /// Takes over the stored lists, directly after [`Self::born`].
+    /// Loads the stored extension lists. Call it directly after [`Self::born`].
     pub fn restore_extensions(&mut self, lists: ExtensionLists) {
         self.extensions = lists;
     }
 
-    /// An entry of a session, or of the tunnel itself, as the table has it or is about to have it.
+    /// Returns an extension of a session or of the tunnel itself, including changes that are not accepted
+    /// yet.
     pub fn extension<E: Extension>(&self, session: Option<SessionId>) -> Option<E> {
         let stored = self.extensions.get(&session).cloned().unwrap_or_default();
         let proposed = self.proposals.pending().flat_map(|release| &release.extensions);
@@ -79,7 +80,7 @@ impl Tunnel {
 }
 
 impl Release {
-    /// The command that proposes the change to which this belongs.
+    /// Builds the command that proposes `change` together with these extension changes.
     pub(super) fn proposal(&self, change: Arc<ChangeTunnel>) -> Command {
         match self.extensions.is_empty() {
             true => Command::Propose(change),

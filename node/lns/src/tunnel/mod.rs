@@ -1,10 +1,11 @@
-//! One tunnel as the LNS runs it: the protocol's control connection over a row of the session table.
+//! The state machine of one tunnel: an L2TP control connection backed by a row of the session table.
 //!
-//! Pure. Inputs are control messages, verdicts of the table, requests of the tunnel's sessions and the passing of time; outputs
-//! are [`Command`]s. After each input whatever changed becomes one [`ChangeTunnel`] with the tunnel's next revision, and what
-//! acknowledges or advances the peer's state waits for its acceptance.
+//! The inputs are control messages, the table's results, requests from the tunnel's sessions, and timeouts.
+//! The outputs are [`Command`]s, and the caller does all I/O. After each input, all resulting changes are
+//! proposed as one [`ChangeTunnel`] with the tunnel's next revision. Messages that acknowledge or advance the
+//! peer's state are held until the table accepts that change.
 //!
-//! It does not run PPP (that is [`super::session`]) and knows neither users nor addresses.
+//! PPP, users and addresses are handled by [`super::session`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -61,7 +62,8 @@ pub use speeds::StoredRows;
 use under_way::UnderWay;
 pub use vocabulary::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
 
-/// How long a freed session id rests; a little longer than the table asks for, whose clock runs in steps.
+/// The hold-down of a freed session ID. It is slightly longer than the table requires, because table time
+/// advances in steps.
 const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
 
 /// Which calls a tunnel carries.
@@ -69,7 +71,8 @@ const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_T
 enum Purpose {
     /// The calls of a LAC's subscribers, and our calls to sites behind that LAC.
     Access,
-    /// Outbound legs of switched sessions. The row does not tell a site's tunnel apart, so that one begins like this too.
+    /// Outbound legs of switched sessions. A site's tunnel also starts with this purpose, because its row
+    /// looks the same.
     Switching,
     /// The single call of a site-to-site link.
     Site,
@@ -79,16 +82,16 @@ enum Purpose {
     Static,
 }
 
-/// What acceptance of a change sets free.
+/// The output that is held until a change is accepted.
 #[derive(Debug)]
 struct Release {
     progress: Progress,
     effects: Vec<Command>,
-    /// Proposed together with the change.
+    /// The extension changes that were proposed with the change.
     extensions: Vec<ExtensionChange>,
 }
 
-/// See the module.
+/// The state machine of one L2TP tunnel.
 #[derive(Debug)]
 pub struct Tunnel {
     id: TunnelId,
@@ -98,21 +101,22 @@ pub struct Tunnel {
     /// See [`Self::catch_up`].
     catch_up_until: Option<Duration>,
     state: TunnelState,
-    /// Table time; a tombstone's end.
+    /// The row's deadline in table time. For a closed tunnel, this is when its tombstone expires.
     deadline_ms: u64,
     proposed: Progress,
     proposals: Proposals<Arc<ChangeTunnel>, Release>,
-    /// A change was refused, and nothing is proposed until the tunnel has a new life.
+    /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation.
     interruption: Option<Interruption>,
-    /// Sessions that are to be born again. What their earlier cores ask for builds upon what was refused.
+    /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
+    /// build on a refused row.
     beginning_anew: BTreeSet<SessionId>,
     changes: VecDeque<SessionChange>,
-    /// As the table has accepted them.
+    /// The extension lists that the table has accepted.
     extensions: ExtensionLists,
-    /// Not proposed yet.
+    /// Extension changes that are not proposed yet.
     extension_changes: Vec<ExtensionChange>,
     held: Vec<Command>,
-    /// The starts of sessions that wait for their OCCN to leave, by its Ns.
+    /// Session start commands that are held until the OCCN is sent, keyed by its Ns.
     after_occn: BTreeMap<u16, Command>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, SessionRow>,
@@ -120,20 +124,21 @@ pub struct Tunnel {
     sessions: BTreeSet<SessionId>,
     under_way: UnderWay,
     pseudowires: Pseudowires,
-    /// Ids that were freed lately, with the time from which they may be drawn again.
+    /// Session IDs in hold-down, with the time from which each may be reused.
     resting: BTreeMap<SessionId, Duration>,
-    /// The LAC has forgotten this tunnel: nothing is said any more.
+    /// Whether the tunnel has ended silently, for example because the LAC has restarted. Nothing more is
+    /// sent.
     abandoned: bool,
     heard: bool,
     max_sessions: usize,
     entropy: Entropy,
     accounting_prefix: u64,
     removal_at: Option<Duration>,
-    /// Why no new calls are taken, if none are.
+    /// Why new calls are refused, if they are.
     calls_refused: Option<CallRefusal>,
     /// The Ns after the last message that was sent.
     next_to_send: u16,
-    /// Of the sessions that go with it.
+    /// The cause and reason for the sessions that end with the tunnel.
     end: End,
     purpose: Purpose,
     /// `None` if the peer has opened the tunnel.
@@ -147,13 +152,13 @@ pub struct Tunnel {
     circuit_names: BTreeMap<String, SessionId>,
     /// The sessions that belong to a `[[site]]`, with its name.
     site_calls: BTreeMap<SessionId, String>,
-    /// When it is closed if no call comes, as one of ours without any.
+    /// When an outbound tunnel without calls will be closed.
     idle_until: Option<Duration>,
-    /// Calls of ours that wait for the tunnel: the table has no row of them yet.
+    /// Outbound calls that wait for the tunnel to be established. They have no row yet.
     unsaid: BTreeSet<SessionId>,
     /// Sessions whose link is being ended, and why.
     ending: BTreeMap<SessionId, End>,
-    /// Those whose subscribers were refused.
+    /// Sessions whose login was rejected, with the reason.
     refusals: BTreeMap<SessionId, Reason>,
     close_reason: Option<CloseReason>,
     commands: VecDeque<Command>,
@@ -173,12 +178,12 @@ impl Tunnel {
         Some(Command::StartSession { session, row, proxy })
     }
 
-    /// Our id.
+    /// Returns the local tunnel ID.
     pub fn id(&self) -> TunnelId {
         self.id
     }
 
-    /// The life under which this actor's changes are accepted.
+    /// Returns the generation under which the table accepts this tunnel's changes.
     pub fn life(&self) -> Life {
         self.life
     }
@@ -188,17 +193,17 @@ impl Tunnel {
         self.state
     }
 
-    /// Says before an input whether new calls are taken.
+    /// Sets why new calls are refused, or `None` to accept them. Call it before each input.
     pub fn refuse_calls(&mut self, why: Option<CallRefusal>) {
         self.calls_refused = why;
     }
 
-    /// Takes over settings that may change while the tunnel lives.
+    /// Updates the session limit, which a reload can change.
     pub fn set_max_sessions(&mut self, max_sessions: usize) {
         self.max_sessions = max_sessions;
     }
 
-    /// Session ids that the table does not give out yet, with the table time of their release.
+    /// Adds the session IDs that the table still has in hold-down, each with the table time of its release.
     pub fn rest_ids(&mut self, now: Now, resting: &[(SessionId, u64)]) {
         let until = |since_ms: u64| {
             let gone = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
@@ -210,7 +215,7 @@ impl Tunnel {
         self.resting.extend(resting);
     }
 
-    /// A control message for this tunnel, whose source has been checked.
+    /// Handles a control message whose source address the caller has checked.
     pub fn handle_input(&mut self, now: Now, datagram: &[u8]) {
         self.receive(now, datagram);
         self.settle(now);
@@ -230,12 +235,12 @@ impl Tunnel {
         }
     }
 
-    /// Data came through the tunnel at `at`: the peer is alive.
+    /// Records that a data packet arrived at `at`, which proves that the peer is alive.
     pub fn note_received(&mut self, at: Duration) {
         self.connection.note_received(at);
     }
 
-    /// A request of one of the sessions.
+    /// Handles a request from one of the tunnel's sessions.
     pub fn handle_request(&mut self, now: Now, session: SessionId, request: SessionRequest) {
         if !self.sessions.contains(&session) {
             return;
@@ -267,7 +272,8 @@ impl Tunnel {
             SessionRequest::Refused(None) => _ = self.refusals.remove(&session),
             SessionRequest::End { end, .. } if self.purpose == Purpose::Static => self.end_static(end),
             SessionRequest::End { cdn, end } => {
-                // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
+                // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
+                // expire.
                 let _ = self.connection.close_call(now.monotonic, session, cdn);
                 self.forget_session(now, session, end);
             }
@@ -275,7 +281,7 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Clears one call for a reason of ours.
+    /// Clears one call from this side.
     pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<End>) {
         let end = end.into();
         self.handle_request(now, session, SessionRequest::End { cdn, end });
@@ -300,7 +306,7 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Gives up on a LAC that has not answered yet, as if its time were over.
+    /// Closes a half-open tunnel early, as if its setup had timed out.
     pub fn give_way(&mut self, now: Now) {
         if self.state == TunnelState::HalfOpen {
             let result = ResultCode::with_error(
@@ -312,8 +318,8 @@ impl Tunnel {
         }
     }
 
-    /// Ends the tunnel without a word to the peer: a restarted LAC uses the same ids for its new tunnel, and anything we
-    /// said for the old one would hit the new one.
+    /// Ends the tunnel without sending anything. A restarted LAC reuses its IDs, so a message for the old
+    /// tunnel would affect the new one.
     pub fn abandon(&mut self, now: Now) {
         if !self.abandoned && self.state != TunnelState::Closed {
             self.abandoned = true;
@@ -324,7 +330,7 @@ impl Tunnel {
         }
     }
 
-    /// Lets time pass.
+    /// Handles all timers that are due.
     pub fn handle_timeout(&mut self, now: Now) {
         if !self.abandoned {
             self.connection.handle_timeout(now.monotonic);
@@ -339,7 +345,7 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let connection = if self.abandoned {
             None
@@ -352,12 +358,13 @@ impl Tunnel {
             .min()
     }
 
-    /// The next thing to do.
+    /// Returns the next command.
     pub fn poll_output(&mut self) -> Option<Command> {
         self.commands.pop_front()
     }
 
-    /// Turns what the input left behind into events, at most a few changes, and datagrams that may leave.
+    /// Finishes an input: handles the connection's events, proposes the resulting changes, and queues the
+    /// datagrams that may be sent.
     fn settle(&mut self, now: Now) {
         self.handle_events(now);
         self.close_with_call(now);
@@ -398,7 +405,7 @@ impl Tunnel {
                     self.count(Occurrence::CallReceived);
                     self.commands.push_back(Command::PseudowireRefused(result));
                 }
-                // The connection reports later kinds of event only to an owner that asks for them.
+                // The connection reports other kinds of event only if they have been enabled.
                 _ => {}
             }
         }
@@ -436,7 +443,7 @@ impl Tunnel {
             }
             Event::Fault(fault) => self.on_fault(&fault),
             Event::CallAnswered { local, peer } => self.on_call_answered(now, local, peer),
-            // What the row needs of these is in the connection's state; the rest is of no use here.
+            // These events need no handling. Everything that the row needs is in the connection's state.
             Event::Finished
             | Event::CallClosed { local: None, .. }
             | Event::WanErrors { .. }
@@ -444,7 +451,7 @@ impl Tunnel {
         }
     }
 
-    /// The table removes the sessions together with the tunnel's state.
+    /// Stops all sessions. The table removes their rows when it applies the tunnel's new state.
     fn drop_sessions(&mut self) {
         for session in std::mem::take(&mut self.sessions) {
             self.held.push(Command::StopSession(session));
@@ -466,7 +473,7 @@ impl Tunnel {
         self.commands.push_back(Command::Count(occurrence));
     }
 
-    /// Whether a control message with a body has an Ns from before the one we expect.
+    /// Returns whether a control message has a lower Ns than expected. Acknowledgements are never duplicates.
     fn is_repeat(&self, datagram: &[u8]) -> bool {
         let behind = |ns: u16| ns.wrapping_sub(self.connection.progress().received) >= 0x8000;
         control_ns(datagram).is_some_and(behind)

@@ -1,8 +1,10 @@
-//! Outgoing calls (RFC 2661 §7.5): those that a LAC requests from us, and those that we request to reach a site.
+//! Outgoing calls (RFC 2661 §7.5): those that a LAC requests from us, and those that we request to reach a
+//! site.
 //!
-//! A peer that sends an OCRQ wants a session with us, so there is no line to dial. The OCRP and the OCCN are committed
-//! together, and the session's first row is already connected. The OCCN leaves when the OCRP is acknowledged, and PPP starts
-//! with it. From then on nothing tells the session from that of an incoming call.
+//! A peer that sends an OCRQ requests a session with this node, so there is no line to dial. The OCRP and the
+//! OCCN are committed together, and the session's first row is already connected. The OCCN is sent when the
+//! OCRP is acknowledged, and PPP starts at the same time. From then on, the session is the same as that of an
+//! incoming call.
 
 use std::fmt::Debug;
 
@@ -43,7 +45,8 @@ impl Tunnel {
         }
     }
 
-    /// `None` if there is no session ID, or no room for the messages. A call that has only got its OCRP times out.
+    /// Accepts and connects an outgoing call. Returns `None` if no session ID is free or the send queue is
+    /// full. If only the OCRP could be queued, the call times out.
     fn answer(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) -> Option<()> {
         let (session, occn) = (self.draw_session_id()?, answer_to(ocrq));
         self.connection
@@ -68,7 +71,8 @@ impl Tunnel {
         Some(())
     }
 
-    /// Starts the session whose OCCN has just left with this Ns. The peer would drop an earlier Configure-Request.
+    /// Starts the session whose OCCN has just been sent with this Ns. The peer would drop an earlier
+    /// Configure-Request.
     pub(super) fn start_after_occn(&mut self, ns: u16) {
         if let Some(start @ Command::StartSession { session, .. }) = self.after_occn.remove(&ns)
             && self.sessions.contains(&session)
@@ -105,7 +109,7 @@ impl Tunnel {
     }
 }
 
-/// Any speed, bearer and framing will do.
+/// Builds an OCRQ that accepts any speed, bearer and framing.
 fn request(call_serial: u32, number: &[u8]) -> Ocrq {
     Ocrq {
         // Set by the connection.
@@ -120,7 +124,7 @@ fn request(call_serial: u32, number: &[u8]) -> Ocrq {
     }
 }
 
-/// The call is connected at the highest speed that the peer accepts.
+/// Builds an OCCN with the highest speed that the peer accepts.
 fn answer_to(ocrq: &Ocrq) -> Occn {
     Occn {
         tx_speed: ocrq.maximum_bps.max(ocrq.minimum_bps),
@@ -133,7 +137,7 @@ fn answer_to(ocrq: &Ocrq) -> Occn {
     }
 }
 
-/// What a session's row keeps of an OCRQ.
+/// Converts an OCRQ to an ICRQ, from which the session's row is built.
 pub(super) fn as_icrq(ocrq: &Ocrq) -> Icrq {
     Icrq {
         assigned_session_id: ocrq.assigned_session_id,

@@ -1,7 +1,7 @@
-//! What a tunnel does in addition when it uses L2TPv3.
+//! The L2TPv3 parts of a tunnel: secrets, cookies and the pseudowire of each session.
 //!
-//! The connection knows each session's pseudowire, and the tunnel writes it into every row that it proposes. A session's
-//! core can therefore ignore it.
+//! The connection holds each session's pseudowire, and the tunnel writes it into every row that it proposes.
+//! The session's state machine can therefore ignore it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::{Now, rows};
 /// The settings of an L2TPv3 tunnel that a reload can change.
 #[derive(Clone, Debug, Default)]
 pub struct V3Settings {
-    /// They sign every message.
+    /// The secrets for message digests.
     pub secrets: Secrets,
-    /// For new sessions of the peer; see [`v3::mirror`].
+    /// The cookie length for sessions that the peer requests; see [`v3::mirror`].
     pub cookie: Option<CookieLength>,
 }
 
-/// See the module.
+/// The L2TPv3 state that a tunnel keeps for its sessions.
 #[derive(Debug, Default)]
 pub(super) struct Pseudowires {
     cookie: Option<CookieLength>,
@@ -34,7 +34,7 @@ pub(super) struct Pseudowires {
     rows: BTreeMap<SessionId, Arc<SessionRow>>,
 }
 
-/// The connection of a tunnel's rows, in either version.
+/// Restores the L2TPv2 or L2TPv3 control connection from a tunnel's rows.
 pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Connection {
     if crate::ethernet::is_static(birth.row) {
         settings.hello_interval = Duration::ZERO;
@@ -58,7 +58,7 @@ pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Co
 }
 
 impl Pseudowires {
-    /// The table has this row.
+    /// Caches the row of an L2TPv3 session.
     pub(super) fn adopt(&mut self, session: SessionId, row: &Arc<SessionRow>) {
         // Rewriting an undecodable row would turn the substituted defaults into valid state.
         if row.pseudowire().is_some() && row.check_encoding().is_ok() {
@@ -86,13 +86,14 @@ impl Tunnel {
         self.connection.control().is_some()
     }
 
-    /// Takes over the current configuration before an input.
+    /// Applies the current L2TPv3 settings. Call it before each input.
     pub fn set_v3(&mut self, settings: V3Settings) {
         self.connection.set_secrets(settings.secrets);
         self.pseudowires.cookie = settings.cookie;
     }
 
-    /// What the peer is asked for in the call that it has requested. `circuit` is its Ethernet pseudowire, if any.
+    /// Returns the data format that the peer must send in the call that it has requested. `circuit` is the
+    /// call's Ethernet pseudowire, if any.
     pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&Circuit>) -> Format {
         let cookie = circuit
             .and_then(|circuit| circuit.cookie)

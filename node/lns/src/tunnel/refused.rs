@@ -1,17 +1,17 @@
-//! What becomes of a tunnel when the table refuses one of its changes because of a single session: nothing, but for that session.
+//! Recovers a tunnel when the session table refuses a change because of one session. Only that session is
+//! affected.
 //!
-//! The refused change may be on its way a second time, and be accepted then. So the tunnel asks for a new life, under which all that it
-//! has proposed before is void, and then proposes anew what its row does not have, without that session's part:
+//! A resubmitted copy of the refused change may still be in flight, and could be accepted. The tunnel
+//! therefore requests a new generation, which invalidates all its earlier proposals:
 //!
-//! ```text
-//!   refused ──> TakeLife ──(the table accepts the life)──> take_life
-//!                  │                                          │ what the row's revision covers is released
-//!                  │ nothing is proposed; what comes in,      │ the rest is proposed under the new life, without the
-//!                  └ and what asks for a change, waits        │ session's part; what was held for it stays held
-//!                                                             └ the session is born again from its row, or its call is cleared
-//! ```
+//! 1. The tunnel emits `TakeLife`. Until the table grants the generation, all changes are queued and none is
+//!    proposed.
+//! 2. `take_life` releases the output of the changes that the row's revision covers.
+//! 3. The other changes are proposed again without the refused session's part. Their output stays held.
+//! 4. The refused session restarts from its row, or its call is cleared.
 //!
-//! The cores of the tunnel and of its other sessions stay as they are, and nothing leaves that no row stands behind.
+//! The tunnel and its other sessions keep their state, and nothing is sent that is not backed by a committed
+//! row.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +27,13 @@ use holdfast_protocol::message::Cdn;
 use super::{Command, RefusedSession, Tunnel, extensions};
 use crate::{Now, terminate_cause};
 
-/// A new life that is not given within this time is asked for again: a proposal can vanish.
+/// How often the request for a new generation is repeated, because a proposal can be lost.
 const TAKE_LIFE_AGAIN: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// A refused change, stored while the tunnel waits for a new generation.
 #[derive(Debug)]
 pub(super) struct Interruption {
-    /// Of the change that was refused.
+    /// The revision of the refused change.
     revision: u64,
     refusal: Refusal,
     take_life_at: Duration,
@@ -41,11 +41,11 @@ pub(super) struct Interruption {
 
 impl Tunnel {
     pub(super) fn on_refused(&mut self, now: Now, revision: u64, refusal: Refusal) {
-        // What was proposed behind a refused change is refused with it.
+        // All changes that follow a refused change are refused too.
         if self.interruption.is_some() {
             return;
         }
-        // A gap: the change before was lost on its way to a leader that died.
+        // A revision gap means that the previous change was lost with a leader that died.
         let goes_on = refusal.session().is_some() || matches!(refusal, Refusal::RevisionGap { .. });
         if !goes_on {
             return self.commands.push_back(Command::Rebirth(refusal.to_string()));
@@ -58,11 +58,12 @@ impl Tunnel {
         self.commands.push_back(Command::TakeLife);
     }
 
-    /// The table has given the tunnel a new life, and these are its rows. Nobody else has acted since this core was born.
+    /// Resumes under the new generation `life`, given the table's current rows. No other actor may have
+    /// changed the tunnel since this instance started.
     pub fn take_life(&mut self, now: Now, life: Life, row: &TunnelRow, sessions: &[Arc<SessionRow>]) {
         self.life = life;
         self.release(now, row.revision);
-        // A repetition of the refused change may have been accepted after all.
+        // A resubmitted copy of the refused change may have been accepted after all.
         let refused = self.interruption.take().filter(|it| it.revision > row.revision);
         if let Some(refusal) = refused.map(|it| it.refusal)
             && let Some(session) = refusal.session()
@@ -77,12 +78,13 @@ impl Tunnel {
         self.settle(now);
     }
 
-    /// Takes out what was wanted for one session; `row` is what the table has of it.
+    /// Discards a refused session's pending changes, then restarts the session or clears its call. `row` is
+    /// its committed row.
     fn part_with(&mut self, now: Now, session: SessionId, refusal: Refusal, row: Option<&Arc<SessionRow>>) {
         let unknown = row.is_none();
         let user = self.take_out(now, session, unknown);
         if !self.sessions.contains(&session) {
-            // It has ended meanwhile.
+            // The session has already ended.
             return;
         }
         let row = row.filter(|row| row.state() == SessionState::Connected).cloned();
@@ -96,12 +98,13 @@ impl Tunnel {
                 let text = "cannot store the session";
                 let result =
                     ResultCode::with_error(call_result::GENERAL_ERROR, error_code::NO_RESOURCES, text);
-                // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
+                // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
+                // expire.
                 let _ = self
                     .connection
                     .close_call(now.monotonic, session, Cdn::new(result));
                 self.forget_session(now, session, terminate_cause::NAS_ERROR);
-                // The table cannot remove what it never had.
+                // The table cannot remove a session that it never stored.
                 self.changes
                     .retain(|change| !unknown || change.id() != Some(session));
             }
@@ -114,8 +117,8 @@ impl Tunnel {
         })));
     }
 
-    /// Takes the session's rows out of all changes that the table has not accepted, and what waits for them; if it has none at all, its
-    /// removal too. Gives the user for whom the last of them was.
+    /// Removes a session's rows and held output from all pending changes. If the table has no row for the
+    /// session (`unknown`), its removal is dropped too. Returns the user name in the last removed row.
     fn take_out(&mut self, now: Now, session: SessionId, unknown: bool) -> Vec<u8> {
         let mut user = Vec::new();
         let mut stays = |change: &SessionChange| {
@@ -142,7 +145,7 @@ impl Tunnel {
         user
     }
 
-    /// Proposes again what the table has not answered, or asks again for the life that has to come first.
+    /// Resubmits overdue proposals, or the pending request for a new generation.
     pub(super) fn ask_again(&mut self, now: Now) {
         match &mut self.interruption {
             Some(it) if it.take_life_at <= now.monotonic => {
@@ -158,7 +161,7 @@ impl Tunnel {
         }
     }
 
-    /// When [`Self::ask_again`] has something to do.
+    /// Returns when [`Self::ask_again`] must be called next.
     pub(super) fn asks_again_at(&self) -> Option<Duration> {
         match &self.interruption {
             Some(it) => Some(it.take_life_at),

@@ -19,27 +19,28 @@ use crate::reason::End;
 use crate::ride_through::gap::GapDetector;
 use crate::{Now, ending, ethernet, rows, terminate_cause};
 
-/// The tunnel's own part of a row's life that the connection does not know.
+/// The rows and parameters from which a tunnel is started or restored.
 #[derive(Debug)]
 pub struct Birth<'a> {
     /// The committed row.
     pub row: &'a TunnelRow,
-    /// The rows of its sessions.
+    /// The rows of the tunnel's sessions.
     pub sessions: &'a [Arc<SessionRow>],
-    /// The life under which this actor acts.
+    /// The tunnel's current generation.
     pub life: Life,
-    /// Seed of the session ids.
+    /// Seed for the random session IDs.
     pub seed: Seed,
-    /// Prefix of the accounting ids, unique to this process.
+    /// Prefix of the Acct-Session-Ids, unique to this process.
     pub accounting_prefix: u64,
-    /// The most sessions that the tunnel may have.
+    /// Maximum sessions in the tunnel.
     pub max_sessions: usize,
-    /// For a tunnel that uses L2TPv3.
+    /// Set if the tunnel uses L2TPv3.
     pub v3: Option<V3Settings>,
 }
 
 impl Tunnel {
-    /// Born from its row: unacknowledged messages are due at once, connected sessions start at once.
+    /// Starts a tunnel from its row. Unacknowledged messages are sent and connected sessions are started
+    /// immediately.
     pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
         rows::fetch(birth.sessions.iter());
@@ -77,7 +78,8 @@ impl Tunnel {
             under_way: UnderWay::default(),
             pseudowires: Pseudowires::default(),
             resting: BTreeMap::new(),
-            // A tombstone whose time is over has nobody to talk to; perhaps its LAC has restarted and forgotten it.
+            // An expired tombstone must send nothing, because its LAC may have restarted and forgotten the
+            // tunnel.
             abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
             heard: false,
             max_sessions: birth.max_sessions,

@@ -24,8 +24,9 @@ impl Tunnel {
         self.gap.set_doubt(doubt);
     }
 
-    /// For a recovered table, which may lack messages that the peer has received. Call it before the datagram is handled.
-    /// It acts only on the first datagrams after a restore, because a forged Nr would break the tunnel.
+    /// Catches up with the peer's Nr after a table recovery, because the row may lack messages that the peer
+    /// has received. Call it before the datagram is handled. It acts only on the first datagrams after a
+    /// restore, because a forged Nr would break the tunnel.
     pub fn catch_up(&mut self, now: Now, datagram: &[u8]) {
         let until = *self.catch_up_until.get_or_insert(now.monotonic + DOUBT);
         if now.monotonic < until && !self.abandoned && self.connection.catch_up(datagram) > 0 {
@@ -38,13 +39,13 @@ impl Tunnel {
         self.sessions.iter().copied().collect()
     }
 
-    /// Starts an audit, or starts it again. Its mark in the row makes the next owner repeat it.
+    /// Starts or restarts an audit. The audit is marked in the row, so that the next owner repeats it.
     pub fn begin_audit(&mut self, now: Now, audit: AuditDue) {
         self.mark_audit(audit);
         self.settle(now);
     }
 
-    /// Removes the mark.
+    /// Removes the audit's mark from the row.
     pub fn finish_audit(&mut self, now: Now) {
         self.change_extension(ExtensionChange::clear(AuditDue::TAG));
         self.settle(now);
@@ -75,7 +76,7 @@ impl Tunnel {
             self.connection.skip_to(message.ns);
             self.commands
                 .push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
-            // The doubt can be much older than the outage, whose start a running audit already knows.
+            // The period of doubt can begin long before the outage. A running audit has the real start time.
             let running: Option<AuditDue> = self.extension(None);
             let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
             self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));

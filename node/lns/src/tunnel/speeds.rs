@@ -1,7 +1,8 @@
-//! Follows a LAC's speed updates (RFC 5515 §4.1).
+//! Applies a LAC's connect speed updates (RFC 5515 §4.1).
 //!
-//! A LAC does not repeat an update once it is acknowledged, so the row must change together with that acknowledgement. The tunnel
-//! therefore writes the speeds itself, and adds them to the rows that the session proposes later.
+//! A LAC does not repeat an update once it is acknowledged, so the row must change together with that
+//! acknowledgement. The tunnel therefore writes the speeds itself, and adds them to the rows that the session
+//! proposes later.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::access_line;
 
 /// Reads the rows of a tunnel's sessions, of which the tunnel keeps no copy.
 pub trait StoredRows: Debug {
-    /// The row with every change whose verdict the tunnel has got.
+    /// Returns the session's row. It must include every change whose acceptance the tunnel has received.
     fn row(&self, session: SessionId) -> Option<Arc<SessionRow>>;
 }
 

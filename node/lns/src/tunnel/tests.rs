@@ -1,4 +1,4 @@
-//! What of a tunnel needs no world around it; the rest is in `testbed/tests/lns`.
+//! Unit tests of a tunnel in isolation. The tests with a peer and a session table are in `testbed/tests/lns`.
 
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
 use holdfast_cluster::records::{QueuedMessage, TunnelRow};

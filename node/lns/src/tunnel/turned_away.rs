@@ -1,4 +1,5 @@
-//! Reports the calls and logins that fail without a reason in the removal of their row.
+//! Reports refused calls, refused tunnels and failed logins whose reason no row removal would otherwise
+//! record.
 
 use holdfast_cluster::commands::{RemoveSession, SessionChange};
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
@@ -14,7 +15,7 @@ use crate::{Now, reason, rows};
 impl Tunnel {
     pub(super) fn refuse_call(&mut self, now: Now, icrq: &Icrq, why: CallRefusal, result: ResultCode) {
         let peer = icrq.assigned_session_id;
-        // A full queue keeps the CDN back; the LAC clears the call when its own timers run out.
+        // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers expire.
         let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result));
         self.count(Occurrence::CallRefused(why));
         let call = rows::session_from_icrq(self.id, peer, icrq, String::new(), now.table_ms);
@@ -30,7 +31,7 @@ impl Tunnel {
             .push_back(Command::CallRefused(Box::default(), reason));
     }
 
-    /// The connection has already answered the faulty message.
+    /// Counts an invalid message, and reports it if it requested a call. The connection has already replied.
     pub(super) fn on_fault(&mut self, fault: &Fault) {
         self.count(Occurrence::Fault);
         let Some(request @ (MessageType::Icrq | MessageType::Ocrq)) = fault.message else {
@@ -61,8 +62,9 @@ impl Tunnel {
         }
     }
 
-    /// The removals of the calls whose login has failed. A VPN client then often closes its tunnel without a CDN, and the
-    /// tunnel's reason would replace the real one. They must fit into the change that closes the tunnel.
+    /// Returns explicit removals for the calls whose login has failed. A VPN client then often closes its
+    /// tunnel without a CDN, and the tunnel's reason would replace the real one. The removals must fit into
+    /// the change that closes the tunnel.
     pub(super) fn failed_logins(&self, end: &CloseReason) -> Vec<SessionChange> {
         if !matches!(end, CloseReason::Peer(_)) || self.interruption.is_some() {
             return Vec::new();

@@ -1,9 +1,9 @@
-//! What of a tunnel is under way and would be cut if its group changed hands now; and calls that wait for their answer
-//! meanwhile.
+//! Tracks the call setups that a handover would interrupt, and delays new calls during a handover.
 //!
-//! A call that is kept waiting is in the table, with its ICRP as an unacknowledged message: only the first copy is held back. The
-//! retransmission a second later brings it, or the next owner, who says at once what is unacknowledged. Nothing behind it in the
-//! control channel has to wait, as it would if the ICRQ were left lying.
+//! A delayed call is stored in the table with its ICRP as an unacknowledged message, and only the first
+//! transmission is suppressed. The LAC gets the ICRP from the retransmission a second later, or from the next
+//! owner, which immediately sends all unacknowledged messages. Unlike leaving the ICRQ unprocessed, this does
+//! not block later messages in the control channel.
 
 use std::collections::BTreeSet;
 
@@ -19,19 +19,20 @@ use holdfast_protocol::v3::iana::attribute::LOCAL_SESSION_ID;
 use super::Tunnel;
 use crate::kind::{self, L2tpCall};
 
-/// See the module.
+/// The calls of a tunnel that are being set up.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
-    /// New calls wait.
+    /// Whether the ICRPs of new calls are held back.
     holds_calls: bool,
-    /// Calls whose LAC was sent our ICRP, and the ICCN is yet to come.
+    /// Calls whose ICRP has been sent and whose ICCN has not arrived.
     answered: BTreeSet<SessionId>,
     /// Calls that are connected while PPP is not open.
     negotiating: BTreeSet<SessionId>,
 }
 
 impl UnderWay {
-    /// What a birth finds. Whether an ICRP has left before is not known; it leaves now.
+    /// Tracks a restored call. A call that waits for its ICCN is treated as answered, because its ICRP is
+    /// sent now at the latest.
     pub(super) fn adopt(&mut self, session: SessionId, row: &SessionRow) {
         match (row.state(), L2tpCall::of(row).initiator) {
             (SessionState::WaitConnect, Initiator::Peer) => _ = self.answered.insert(session),
@@ -40,7 +41,7 @@ impl UnderWay {
         }
     }
 
-    /// A connected session has, or is about to have, this row.
+    /// Updates the tracking from a connected session's newest row.
     pub(super) fn put(&mut self, session: SessionId, row: &SessionRow) {
         self.answered.remove(&session);
         if kind::is_connecting(row) {
@@ -62,12 +63,13 @@ impl UnderWay {
 }
 
 impl Tunnel {
-    /// Says before an input whether the answers to new calls wait.
+    /// Sets whether the ICRPs of new calls are held back. Call it before each input.
     pub fn hold_calls(&mut self, holds: bool) {
         self.under_way.holds_calls = holds;
     }
 
-    /// Whether a change, a call or PPP is on its way that another owner of the group would have to begin anew.
+    /// Returns whether a proposal, a call setup or a PPP negotiation is in progress that a new owner would
+    /// have to restart.
     pub fn has_under_way(&self) -> bool {
         let UnderWay {
             answered,
@@ -77,7 +79,8 @@ impl Tunnel {
         !self.proposals.is_empty() || !answered.is_empty() || !negotiating.is_empty()
     }
 
-    /// Whether a message of ours is to be held back; `repeated`: it has left before, or was held back once.
+    /// Returns whether to suppress an outgoing message. `repeated` is true if it was already sent or
+    /// suppressed once.
     pub(super) fn is_held_back(&mut self, datagram: &[u8], repeated: bool) -> bool {
         let Some(session) = self.call_answered_by(datagram) else {
             return false;
@@ -89,7 +92,7 @@ impl Tunnel {
         false
     }
 
-    /// The call that an ICRP of ours is for.
+    /// Returns the call that `datagram` answers, if it is an ICRP.
     fn call_answered_by(&self, datagram: &[u8]) -> Option<SessionId> {
         if super::message_type(datagram) != Some(MessageType::Icrp.wire()) {
             return None;

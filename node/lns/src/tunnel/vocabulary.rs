@@ -1,4 +1,4 @@
-//! What a tunnel asks of its shell, what it counts, and what its sessions ask of it.
+//! The commands and counters that a tunnel outputs, and the requests that its sessions send to it.
 
 use std::sync::Arc;
 
@@ -16,27 +16,27 @@ use crate::expiry::ExpiryChange;
 use crate::inherited::Inherited;
 use crate::reason::End;
 
-/// What the shell has to do for its tunnel, in order.
+/// An output of the tunnel. The caller must execute the commands in order.
 #[derive(Debug)]
 pub enum Command {
     /// Send this datagram to the peer.
     Transmit(Vec<u8>),
-    /// Propose this change; the answer comes back through [`Tunnel::handle_verdict`].
+    /// Propose this change, and pass the result to [`Tunnel::handle_verdict`].
     Propose(Arc<ChangeTunnel>),
-    /// The same, together with these changes of extension lists.
+    /// Propose this change together with these changes of extension lists.
     ProposeExtended(Arc<ChangeTunnel>, Vec<ExtensionChange>),
-    /// Propose to remove the tombstone; the answer comes back through [`Tunnel::handle_removal`].
+    /// Propose the removal of the tombstone, and pass the result to [`Tunnel::handle_removal`].
     ProposeRemoval,
-    /// The row of a connected call is accepted: its actor is born from it.
+    /// Start the actor of a connected call whose row has been accepted.
     StartSession {
-        /// Which.
+        /// The local session ID.
         session: SessionId,
         /// The accepted row.
         row: Arc<SessionRow>,
-        /// What the ICCN's proxy AVPs brought; in no row, because they hold passwords.
+        /// The ICCN's proxy AVPs. They are not stored in the row, because they contain passwords.
         proxy: Option<Box<Proxy>>,
     },
-    /// The session is over: its actor ends without another word.
+    /// Stop the actor of a session that has ended. It must send nothing more.
     StopSession(SessionId),
     /// The peer has sent a CDN for this session. The removal is not committed yet.
     ClearedByPeer(SessionId),
@@ -44,23 +44,23 @@ pub enum Command {
     Skipped(u16),
     /// Start the audit of the sessions, or start it again.
     Audit,
-    /// What the session asked for under `serial` is accepted.
+    /// The row that a session proposed has been accepted.
     SessionAccepted {
-        /// Which.
+        /// The local session ID.
         session: SessionId,
-        /// The session's own number for its request.
+        /// The serial number of the session's request.
         serial: u32,
     },
-    /// A call of ours for this session has come to nothing, and the table never heard of it.
+    /// The outbound call of a switched session has failed before it had a row.
     NotBrought {
-        /// Who is to be told.
+        /// The inbound leg to notify.
         caller: Caller,
-        /// Why.
+        /// Why the call failed.
         reason: Reason,
     },
     /// An L2TPv3 call was refused with this CDN, before it was matched to a `[[pseudowire]]`.
     PseudowireRefused(ResultCode),
-    /// A call was refused before the table had it. The row has what the request said about the line.
+    /// A call was refused before it was stored. The row holds the line details from the request.
     CallRefused(Box<SessionRow>, Reason),
     /// Either side has refused the tunnel after the SCCRP.
     TunnelRefused(Reason),
@@ -72,79 +72,81 @@ pub enum Command {
     Closed(CloseReason),
     /// The peer has acknowledged our StopCCN.
     Heard,
-    /// What was proposed is void: have the table give the tunnel a new life, which comes back through [`Tunnel::take_life`].
+    /// Request a new generation from the table, which invalidates all pending proposals. Pass the result to
+    /// [`Tunnel::take_life`].
     TakeLife,
-    /// The table refused what was wanted for this session. The others go on.
+    /// The table refused a change of this session. Other sessions are unaffected.
     Refused(Box<RefusedSession>),
-    /// Another actor or owner is in charge: this core is void, the tunnel has to be born again from its row.
+    /// Another actor or owner has taken over. Discard this instance and restore the tunnel from its row.
     Rebirth(String),
-    /// The tombstone is gone.
+    /// The tombstone has been removed.
     Finished,
-    /// Something to count.
+    /// Increment a counter.
     Count(Occurrence),
 }
 
-/// A session that was refused something.
+/// A session whose change the table has refused.
 #[derive(Debug)]
 pub struct RefusedSession {
-    /// Which.
+    /// The local session ID.
     pub session: SessionId,
-    /// Who wanted to come in; empty if it did not get so far.
+    /// The user name in the refused row, or empty if there was none yet.
     pub user: Vec<u8>,
-    /// Why not.
+    /// Why the table refused the change.
     pub refusal: Refusal,
-    /// Its row as the table has it: the session is to be born again from it, and to say so by [`SessionRequest::BegunAnew`]. `None`
-    /// where there is nothing that it could go on with: its call is being cleared.
+    /// The session's committed row. The session must restart from it and then send
+    /// [`SessionRequest::BegunAnew`]. `None` if there is no connected row, in which case the call is being
+    /// cleared.
     pub row: Option<Arc<SessionRow>>,
 }
 
-/// What a tunnel counts.
+/// A tunnel event that is counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occurrence {
     /// A control message arrived.
     ControlReceived,
-    /// One that had arrived before.
+    /// A duplicate control message arrived.
     ControlDuplicate,
     /// The peer had received messages that the recovered table lacks.
     CaughtUp,
     /// A control message was dropped: malformed header, out of window, not for this tunnel.
     ControlDropped,
-    /// A control message of ours is sent again.
+    /// A control message was retransmitted.
     ControlRetransmitted,
     /// An L2TPv3 control message was dropped because of its digest.
     DigestRefused(holdfast_protocol::v3::DigestError),
-    /// A call is offered.
+    /// The peer requested a call.
     CallReceived,
-    /// That call is an outgoing call.
+    /// The peer requested an outgoing call (OCRQ).
     OutgoingCallReceived,
     /// A call is refused.
     CallRefused(CallRefusal),
-    /// The answer to a call is held back: its group is about to go to another node.
+    /// An ICRP was held back, because the tunnel's group is being handed over.
     CallHeld,
     /// A call ended before its ICCN.
     CallAbandoned,
     /// The LAC has reported new speeds for a call.
     SpeedUpdate,
-    /// A message was at fault; what the RFC asks for has been done.
+    /// A message was invalid, and was handled as the RFC requires.
     Fault,
 }
 
 /// Why a call is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallRefusal {
-    /// The node takes no calls any more.
+    /// The node is shutting down.
     ShuttingDown,
     /// The session table cannot grow.
     DiskFull,
-    /// The node has no TUN device: nothing that subscribers send would get anywhere.
+    /// The node has no TUN device, so it cannot forward subscriber traffic.
     NoTun,
     /// The configuration does not allow the LAC, or not any more.
     NotAllowed,
-    /// The cluster's limit of sessions.
+    /// The cluster's session limit is reached.
     NodeSessions,
-    /// The limit of sessions of the LAC's profile.
+    /// The LAC profile's session limit is reached.
     ProfileSessions,
-    /// The limit of sessions of one tunnel.
+    /// The tunnel's session limit is reached.
     TunnelSessions,
     /// No session id is free (S-82).
     NoSessionId,
@@ -155,7 +157,7 @@ pub enum CallRefusal {
 }
 
 impl CallRefusal {
-    /// What the LAC is told.
+    /// Returns the error message for the CDN.
     pub const fn text(self) -> &'static str {
         self.answer().1
     }
@@ -200,33 +202,34 @@ impl CallRefusal {
     }
 }
 
-/// What a session asks of its tunnel.
+/// A request from a session to its tunnel.
 #[derive(Debug)]
 pub enum SessionRequest {
     /// Commit this row. `serial` comes back in [`Command::SessionAccepted`].
     Put {
-        /// The session's own number for this request.
+        /// The session's serial number for this request.
         serial: u32,
-        /// The row to be.
+        /// The new row.
         row: Box<SessionRow>,
-        /// A stale session of the same user whose place this one takes.
+        /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
-        /// What of the row's networks was somebody else's until a moment ago.
+        /// The row's networks that are still in hold-down for another user.
         inherits: Vec<Inherited>,
         /// Committed together with the row.
         expiry: ExpiryChange,
     },
-    /// A core was born after a refusal ([`Command::Refused`]): from here on it is the new one that asks.
+    /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,
-    /// The link is being ended: should the LAC clear the call before we do, this is why.
+    /// The link is terminating. Use this reason if the LAC clears the call first.
     Ending(End),
-    /// The subscriber was refused, and may try again: should the LAC clear the call now, this is why. `None`: he is in after all.
+    /// The login was rejected, but the subscriber may retry. Use this reason if the LAC clears the call now.
+    /// `None` withdraws the reason.
     Refused(Option<Reason>),
     /// Clear the call.
     End {
-        /// What the peer is told.
+        /// The CDN to send to the peer.
         cdn: Cdn,
-        /// What others are told.
+        /// The cause and reason for accounting and the history.
         end: End,
     },
 }

@@ -31,13 +31,13 @@ use crate::traffic::{Reports, Sums, Totals};
 
 const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
 
-/// How often the totals are written.
+/// How often a standalone node writes the totals.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often in a cluster, where the other members are told, too.
+/// How often a cluster member writes the totals and reports them to the other members.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// With many sessions, the interval is at least this long for each of them. That bounds the CPU time.
+/// The interval is at least this time multiplied by the number of sessions, which bounds the CPU load.
 const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 
 /// A member that has connected gets its report early, but at least this long after the previous one.
@@ -62,22 +62,22 @@ const SYNC_BYTES: usize = 1 << 20;
 /// See [`Checkpoint::update`].
 const UPDATE_SESSIONS_MAX: usize = 131_072;
 
-/// Writings after which a process that has just begun knows what the other members say: they tell one that they hear of again at their own
-/// next writing.
+/// Rounds after which a new process has the other members' counters. They send these to a reconnected member
+/// in their own next round.
 const OTHERS_HEARD: u32 = 3;
 
 /// See [`Checkpoint::refresh`].
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const REFRESH_SESSIONS_MAX: usize = 5_000;
 
-/// Name of the file with what other members have reported.
+/// The name of the file that stores the other members' reported counters.
 const OTHERS_FILE: &str = "counters-of-others";
 
-/// A rate is told over so much time, and over so much at least.
+/// The target and the minimum period over which a traffic rate is averaged.
 const RATE_OVER: Duration = Duration::from_secs(10);
 const RATE_OVER_LEAST: Duration = Duration::from_secs(4);
 
-/// All totals at one time since boot.
+/// The totals of all sessions, with the time since boot at which they were taken.
 #[derive(Debug, Default)]
 struct Reading {
     at: Duration,
@@ -90,23 +90,23 @@ impl Reading {
     }
 }
 
-/// What one round of collecting, reporting and writing leaves for the next.
+/// The state that is carried from one round of collecting, reporting and writing to the next.
 #[derive(Debug, Default)]
 struct Round {
     reported: Arc<Sums>,
     swept_at: Duration,
 }
 
-/// The Stops that lack their traffic, and how far the log is applied.
+/// The Stop records without final counters, and the index of the last applied log entry.
 type OpenStops = (Vec<Arc<Owed>>, u64);
 
-/// See the module.
+/// Collects, reports and persists the traffic counters of all sessions.
 #[derive(Debug)]
 pub struct Checkpoint {
     common: Common,
     reports: Arc<Reports>,
     loaded_at: Duration,
-    /// Held for a whole round, so that no older figures replace newer ones.
+    /// Held for a whole round, so that older totals never replace newer ones.
     round: Arc<tokio::sync::Mutex<Round>>,
     /// Held while the files are written, which outlasts the round if the disk stalls.
     writing: Arc<tokio::sync::Mutex<()>>,
@@ -114,14 +114,15 @@ pub struct Checkpoint {
     written: AtomicU32,
     /// When [`Self::refresh`] was last due.
     refreshed: Mutex<Duration>,
-    /// By accounting id, with what other members have reported.
+    /// The published totals by Acct-Session-Id, including the other members' reports.
     shown: Mutex<Reading>,
-    /// An earlier one, by which rates are told.
+    /// An earlier snapshot, from which rates are computed.
     earlier: Mutex<Reading>,
 }
 
 impl Checkpoint {
-    /// Begins with what the process before left. A file that cannot be read costs the history of the counters, no session.
+    /// Loads the counters that the previous process wrote. An unreadable file loses past counts, but no
+    /// session.
     pub fn load(common: Common) -> Self {
         let folder = common.config.load().node.data_dir.clone();
         let published = common.table.published();
@@ -135,7 +136,7 @@ impl Checkpoint {
             .as_ref()
             .map_or_else(Arc::default, |members| members.exchange().reports.clone());
         read(&folder.join(FILE), |text| reports.restore_own(identity, text));
-        // It is empty until a keeper has written to it.
+        // This file is empty until a keeper has written to it.
         read(&folder.join(KEPT_FILE), |text| {
             text.is_empty() || reports.restore_own(identity, text)
         });
@@ -164,7 +165,8 @@ impl Checkpoint {
         lock(&self.shown).at
     }
 
-    /// What a session moves now, from the subscriber and to him, in bit/s: the mean of the last 4 to 20 seconds. `None` while there are none.
+    /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
+    /// Returns `None` until there are two snapshots.
     pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
         let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
         let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
@@ -179,7 +181,8 @@ impl Checkpoint {
         ])
     }
 
-    /// Whether [`Self::totals`] say no less than anybody has said before. Those of a process that has just begun may.
+    /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
+    /// process start, they may be lower.
     pub fn is_complete(&self) -> bool {
         let needed = self.common.members.as_ref().map_or(1, |_| OTHERS_HEARD);
         self.written.load(Relaxed) >= needed
@@ -188,7 +191,8 @@ impl Checkpoint {
     /// Writes the totals only if that is cheap, so that frequent queries cannot keep the table's thread and the disk busy.
     pub async fn refresh(self: &Arc<Self>) {
         let now = clock::since_boot();
-        // The attempt counts, so that neither parallel requests nor a full disk lead to more writes.
+        // Rate-limit attempts rather than successes, so that neither parallel requests nor a full disk cause
+        // more writes.
         let is_due = {
             let mut last = lock(&self.refreshed);
             let is_due = *last + REFRESH_INTERVAL <= now;
@@ -217,13 +221,15 @@ impl Checkpoint {
         self.written.fetch_add(is_updated.into(), Relaxed);
     }
 
-    /// `None` if the totals that are shown stay as they were.
+    /// Collects, reports and writes the counters once. Returns `None` if the published totals were not
+    /// updated.
     async fn run_round(self: &Arc<Self>, disk_timeout: Duration) -> Option<()> {
         let (mut round, checkpoint) = (self.round.clone().lock_owned().await, self.clone());
-        // Before the counters, which are then final for these Stops.
+        // Read this before the counters, so that they are final for these Stops.
         let closed_before = self.common.table.published().accounting.closed_before();
         let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
-        // Second, so that a session that ends meanwhile is in one of the two.
+        // Read the Stops after the live sessions, so that a session that ends in between is in one of the two
+        // lists.
         let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(open_stops))
             .await
             .ok()
@@ -260,7 +266,7 @@ impl Checkpoint {
     fn count_live(&self) -> Vec<(CompactString, Totals)> {
         let mut live = Vec::with_capacity(self.common.directory.entries());
         self.common.directory.walk(|batch| {
-            // In a pass of their own, so that the cache misses overlap.
+            // Read the IDs in a separate pass, so that the cache misses overlap.
             let ids: Vec<CompactString> = batch
                 .iter()
                 .map(|session| session.row.acct_session_id.as_str().into())
@@ -287,7 +293,8 @@ impl Checkpoint {
         }));
     }
 
-    /// Records the counters and tells the other members. Returns the names and contents of the files.
+    /// Records the counters and sends them to the other members. Returns the names and contents of the files
+    /// to write.
     fn report(
         &self,
         round: &mut Round,
@@ -350,43 +357,46 @@ impl Checkpoint {
         let at = clock::since_boot();
         let before = std::mem::replace(&mut *lock(&self.shown), Reading { at, sums });
         let mut earlier = lock(&self.earlier);
-        // Whoever asks has the totals written at once, and a rate over a moment says nothing.
+        // Queries can trigger rounds in quick succession, and a rate over so short a time would be
+        // meaningless.
         if at >= earlier.at + RATE_OVER && at >= before.at + RATE_OVER_LEAST {
             *earlier = before;
         }
     }
 
-    /// What this process has counted.
+    /// Returns the session's traffic that this process has counted.
     fn counted(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
         let counted = self.common.directory.counted(ids, acct_session_id);
         counted.as_ref().map(totals).unwrap_or_default()
     }
 
-    /// What all processes of this node have counted of a session up to now.
+    /// Returns the session's traffic that this node has counted, including earlier processes.
     pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
         self.reports
             .count_own(acct_session_id, self.counted(ids, acct_session_id))
     }
 
-    /// The same with what the other members have reported.
+    /// Returns the session's traffic on this node plus what the other members have reported.
     pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
         self.reports
             .count(acct_session_id, self.counted(ids, acct_session_id))
             .sum()
     }
 
-    /// The counters for Interim-Updates of these sessions. They are no lower than in any earlier record, and a majority
-    /// of the members knows them. `None` if no majority has answered.
+    /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
+    /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
     pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<Totals>> {
         let propose = |id: &&str| self.reports.bill(id, self.totals(id));
         let proposed: Vec<_> = ids.iter().map(propose).collect();
         self.query(ids).await.then_some(())?;
-        // A former owner has billed more. A majority must know that too before it is sent again.
+        // A former owner may have billed more. A majority must also store the raised values before they are
+        // sent.
         let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
         (raised == proposed || self.query(ids).await).then_some(raised)
     }
 
-    /// Fetches all that the other members know about these ended sessions. Returns `false` if their Stops must wait.
+    /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must
+    /// wait.
     pub(super) async fn gather(&self, ids: &[&str]) -> bool {
         let give_up_at = clock::since_boot() + GATHER_TIMEOUT;
         while !self.query(ids).await && clock::since_boot() < give_up_at {
@@ -436,7 +446,7 @@ impl Checkpoint {
         }
     }
 
-    /// A problem for each member whose missing reports hold up idle timeouts.
+    /// Returns a warning for each member whose missing reports delay idle timeouts.
     pub fn missing_reports(&self) -> Vec<Condition> {
         let since = clock::since_boot().saturating_sub(REPORTS_MISSED * self.interval());
         let members = self.common.members.iter().filter(|_| since > self.loaded_at);
@@ -466,7 +476,7 @@ impl Checkpoint {
         INTERVAL_PER_SESSION * self.common.directory.sessions() as u32
     }
 
-    /// A member's next report must not wait for its disk.
+    /// Returns how long a round waits for the disk. In a cluster, a slow disk must not delay the next report.
     fn disk_timeout(&self) -> Duration {
         self.common
             .members
@@ -516,11 +526,11 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     let mut file = fs::File::create(&new)?;
     let written = text.as_bytes().chunks(SYNC_BYTES).try_for_each(|piece| {
         file.write_all(piece)?;
-        // What was shown must be there after a loss of power, too.
+        // Published totals must also survive a power loss.
         file.sync_data()
     });
     drop(file);
-    // On a full disk, the Raft log needs the space of a partial file.
+    // Remove a partial file, because on a full disk the Raft log needs the space.
     written
         .and_then(|()| fs::rename(&new, path))
         .inspect_err(|_| _ = fs::remove_file(&new))

@@ -7,37 +7,37 @@ use holdfast_cluster::table::Owed;
 use crate::aaa::accounting::Request;
 use crate::aaa::radius::TooLong;
 
-/// What came of a request.
+/// The result of an accounting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// A server of the group has it.
+    /// A server of the group has acknowledged the request.
     Confirmed,
-    /// None has said so, as often as it was sent.
+    /// No server has answered any retransmission.
     Unanswered,
-    /// It is not wanted any more.
+    /// The request is no longer needed.
     Cancelled,
-    /// It fits no packet, and never will.
+    /// The request is too long for a RADIUS packet, so a retry cannot help.
     Impossible(TooLong),
-    /// No node has a server for it. If that loses a record, the courier has logged and counted it.
+    /// No node has a server for the request. If a record is lost, the client has logged and counted it.
     Discarded,
 }
 
-/// What becomes of a request.
+/// A future that resolves to the outcome of a request.
 pub type Delivery = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// The RADIUS client as accounting sees it; what it knows follows the configuration in force.
+/// The RADIUS client as used by accounting. All methods reflect the current configuration.
 pub trait Courier: Send + Sync + 'static {
-    /// The groups that have accounting servers.
+    /// Returns the server groups that have accounting servers.
     fn groups(&self) -> Vec<String>;
-    /// Whether sessions of this group are accounted.
+    /// Returns whether the sessions of this server group get accounting records.
     fn accounts(&self, group: &str) -> bool;
     /// Whether an earlier process was waiting for a server to confirm this record. It must not vanish silently if
     /// accounting has been switched off since.
     fn is_backlog(&self, _: &Owed) -> bool {
         false
     }
-    /// Seconds between two interims of sessions whose server did not say; 0: none.
+    /// Returns the default seconds between Interim-Updates, or 0 for none.
     fn interim_interval_s(&self) -> u32;
-    /// Sends a request to the servers of a group, repeats it, and tries all of them.
+    /// Sends a request to a server group, with retransmissions and failover between its servers.
     fn deliver(&self, group: &str, request: Request) -> Delivery;
 }

@@ -8,7 +8,7 @@ use crate::aaa::accounting::{Interim, server_group};
 use crate::io::clock;
 use crate::traffic::{Totals, exchange};
 
-/// Interims that are made in one turn.
+/// Maximum Interim-Updates created per iteration.
 const INTERIMS_PER_TURN: usize = 1_024;
 
 /// An Interim-Update whose counters no majority has confirmed is due again after this many milliseconds.
@@ -25,12 +25,14 @@ impl DeliveryTask {
         {
             return;
         }
-        // They stay due until this process can say no less than the one before it, or another owner.
+        // The updates stay due until this process's counters are at least as high as those of the previous
+        // process or owner.
         if !self.checkpoint.is_complete() || self.is_counting {
             return;
         }
         let published = self.common.table.published();
-        // A former owner of the previous release does not say what it has billed. Only newer totals are surely as high.
+        // A former owner that runs the previous release does not report what it has billed. Only totals
+        // collected after the ownership change are certain to be as high.
         let may_be_mixed = self.common.members.is_some() && published.version() < exchange::SUPPORTED_FROM;
         if may_be_mixed && self.checkpoint.updated_at() < self.epochs_changed_at {
             return;

@@ -22,23 +22,23 @@ const LOG_TARGET: &str = "holdfast::accounting::last_records";
 /// How long a node waits for its last records to be confirmed.
 const STOPS_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How often it looks.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What is left in the table.
+/// The sessions and pending accounting records that remain in the table.
 #[derive(Clone, Copy, Debug)]
 struct Left {
-    /// Of all nodes.
+    /// Sessions of all nodes.
     sessions: usize,
-    /// Of all nodes.
+    /// Pending records of all nodes.
     records: usize,
-    /// Of this node.
+    /// Pending records of this node.
     own_records: usize,
 }
 
-/// Waits for the Stops of sessions that were ended, and says Off if those were the last.
+/// Waits until the Stops of the ended sessions are confirmed, and sends Accounting-Off if the whole cluster
+/// stops.
 ///
-/// `others` is how long those of other nodes may take that are being stopped as well.
+/// `others` is the additional time to wait for other nodes that are also stopping.
 pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duration) {
     let begun = Instant::now();
     let (own_end, whole_end) = (begun + STOPS_PATIENCE, begun + STOPS_PATIENCE + others);
@@ -70,7 +70,7 @@ pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duratio
     }
 }
 
-/// Whether nobody goes on with the cluster.
+/// Returns whether the whole cluster stops, which means that no other member could take over.
 fn is_whole(common: &Common) -> bool {
     let members = common.members.as_ref();
     members.is_none_or(|members| !members.could_take_over())

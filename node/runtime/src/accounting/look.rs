@@ -14,33 +14,33 @@ use crate::table::{Common, TableHandle, stop_times};
 /// An Interim-Update that waits for an audit is due again after this many milliseconds.
 const RETRY_MS: u64 = 5_000;
 
-/// Records that are looked at in one turn of the table's thread, which has others to serve.
+/// Maximum records per query, so that the table's thread is not blocked for long.
 const PAGE: usize = 4_096;
 
-/// Some records of the outbox.
+/// A batch of pending accounting records from the outbox.
 #[derive(Debug)]
 pub(super) struct Page {
     /// Oldest first.
     pub records: Vec<Arc<Owed>>,
-    /// The number to go on with.
+    /// The sequence number at which the next page starts.
     pub next: u64,
-    /// Nothing follows for now.
+    /// Whether no further records are available yet.
     pub is_last: bool,
-    /// The number of the oldest record that is owed, or will be.
+    /// The sequence number of the oldest pending record, or of the next record if the outbox is empty.
     pub first: u64,
-    /// The number that the next record gets.
+    /// The sequence number that the next new record will get.
     pub next_owed: u64,
-    /// How many records there are.
+    /// The number of records in the whole outbox.
     pub length: usize,
-    /// How many were dropped, at the bound, since the table began.
+    /// The total number of records that were dropped because the outbox was full.
     pub dropped: u64,
 }
 
-/// The records from the number `from` on.
+/// Reads a page of records, starting at the sequence number `from`.
 pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
     let handle = table.clone();
     let read = move |table: &holdfast_cluster::Table| {
-        // A Stop must not be finalized before this node has noted when its session was last heard.
+        // A Stop must not be finalized before this node has recorded its session's last activity.
         let end = handle.published().accounting.followed_before();
         let records = table.outbox_from(from).take_while(|owed| owed.sequence < end);
         let records: Vec<_> = records.take(PAGE).cloned().collect();
@@ -63,7 +63,7 @@ pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
     table.peek(read).await
 }
 
-/// A session that is due.
+/// A session that is due for an Interim-Update.
 #[derive(Debug)]
 pub(super) struct Due {
     pub tunnel: Arc<TunnelRow>,
@@ -109,7 +109,8 @@ pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due
     due
 }
 
-/// Whether this node reports a due session now. Records the time, because the session's Stop must not be earlier.
+/// Returns whether this node sends a due session's Interim-Update now. Records the time, because the
+/// session's Stop must not be earlier.
 fn takes_turn(common: &Common, table: &holdfast_cluster::Table, ids: SessionIds) -> bool {
     let published = common.table.published();
     let audit = published.ride_through.audit_of(table, ids.0);

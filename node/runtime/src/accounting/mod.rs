@@ -1,14 +1,15 @@
-//! Delivers accounting records. One task reads the table's outbox, asks the pure part ([`crate::aaa::accounting`]) what
-//! to send, and sends it.
+//! Delivers RADIUS accounting records. One task reads the session table's outbox and sends what the state
+//! machines in [`crate::aaa::accounting`] select.
 //!
 //! ```text
-//!   table thread --new records--> DeliveryTask --Send--> courier (RADIUS client) --outcome--> DeliveryTask
+//!   table thread --new records--> DeliveryTask --Send--> RADIUS client --outcome--> DeliveryTask
 //!         ^                          |  |
 //!         +--Acknowledge, Finalize---+  +--final counters of ended sessions--> other members
 //! ```
 //!
-//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only reports to the
-//! other members how much it has forwarded, because a Stop record carries the sum over all nodes.
+//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only
+//! reports to the other members how much it has forwarded, because a Stop record carries the sum over all
+//! nodes.
 
 pub mod checkpoint;
 mod courier;
@@ -51,19 +52,21 @@ use crate::traffic::Totals;
 
 const LOG_TARGET: &str = "holdfast::accounting";
 
-/// How often it looks for what nobody tells it: interims, groups that came or went.
+/// How often the task polls for events without a notification: due Interim-Updates and changes of group
+/// ownership.
 const TURN: Duration = Duration::from_millis(250);
 
-/// How often the table is read at most: a record that has become owed waits for others.
+/// The minimum interval between reads of the outbox, so that new records are batched.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long a verdict of the table is waited for.
+/// How long to wait for the result of a proposal.
 const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
 
-/// `Finalize` commands that await their verdict. They overtake the commands of calls, and must not crowd those out.
+/// Maximum `Finalize` commands in flight. They have priority over the commands of calls, and must not starve
+/// those.
 const FINALIZING_MAX: usize = 2;
 
-/// What has come of something that was begun.
+/// The result of a background job of the delivery task.
 enum Done {
     Sent(Key, Outcome),
     Acknowledged(Vec<u64>, bool),
@@ -74,10 +77,10 @@ enum Done {
     Counted(Vec<Due>, Option<Vec<Totals>>),
 }
 
-/// What the table says of a Stop after it was told its traffic.
+/// The state of a Stop record in the table after its final counters were proposed.
 enum Told {
     Final(Arc<Owed>),
-    /// It was not told.
+    /// The counters were not stored.
     Nothing,
     Gone,
 }
@@ -91,27 +94,29 @@ struct DeliveryTask {
     closing: Closing,
     /// See [`FINALIZING_MAX`].
     finalizing: usize,
-    /// Interim-Updates await their counters. One batch at a time keeps them in order.
+    /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
+    /// them in order.
     is_counting: bool,
-    /// The first record that is yet to be looked at.
+    /// The sequence number of the first unread outbox record.
     cursor: u64,
-    /// Since boot.
+    /// When the outbox was last read, as time since boot.
     looked_at: Duration,
-    /// Something has become owed since.
+    /// Whether the outbox has new records since the last read.
     has_news: bool,
-    /// By group, the epoch under which it was ours when this was last looked at.
+    /// The epoch of each group that this node owned at the last check.
     epochs: Vec<Option<Epoch>>,
     epochs_changed_at: Duration,
-    /// Whether an Accounting-On is still to be thought of.
+    /// Whether an Accounting-On may still have to be sent.
     may_begin: bool,
-    /// Told when a first session begins: an Accounting-On that came later would end it.
+    /// Signals the first session's start. This cancels a pending Accounting-On, which would end that session
+    /// at the server.
     begun: watch::Sender<bool>,
     dropped: Option<u64>,
     silent: Vec<String>,
     work: JoinSet<Done>,
 }
 
-/// Delivers accounting until the node ends.
+/// Delivers accounting records until the node stops.
 pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn Courier>) {
     if let Some(members) = &common.members {
         members.topics().listen(
@@ -153,7 +158,7 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
             },
             () = tokio::time::sleep(wait) => {}
         }
-        // What has been done meanwhile is taken in one turn.
+        // Handle all other finished jobs in the same iteration.
         while let Some(Ok(done)) = task.work.try_join_next() {
             task.on_done(done);
         }
@@ -208,7 +213,8 @@ impl DeliveryTask {
         }
     }
 
-    /// Groups that were taken bring what is owed for them; those that are another's now are that one's.
+    /// Handles changes of group ownership: rereads the outbox for gained groups, and drops the records of
+    /// lost groups.
     fn follow_groups(&mut self) {
         let published = self.common.table.published();
         let epochs: Vec<_> = Group::all().map(|group| published.own_epoch(group)).collect();
@@ -226,7 +232,7 @@ impl DeliveryTask {
         let desk = &self.common.table.published().accounting;
         if desk.set_interval(self.courier.interim_interval_s()) {
             let published = self.common.clone();
-            // Should the table have no time now, the interval counts from the sessions' next change on.
+            // If the table's queue is full, the new interval applies from each session's next change.
             self.common
                 .table
                 .query(move |table| published.table.published().accounting.rebuild(table));
@@ -258,7 +264,8 @@ impl DeliveryTask {
         self.closing.request_counters(now, &self.sender, owed.sequence);
     }
 
-    /// Says once that the cluster begins, if it does and this node speaks for it.
+    /// Sends Accounting-On once, if this node is the leader and the cluster has never had an accounting
+    /// record.
     fn begin(&mut self, page: &Page) {
         if page.next_owed > 0 && self.may_begin {
             self.may_begin = false;
@@ -315,7 +322,7 @@ impl DeliveryTask {
         }
     }
 
-    /// Whether the table accepts it; `false` also if that is not known in time.
+    /// Proposes a command and returns whether the table accepted it. A timeout also gives `false`.
     fn propose(&self, command: ExtendedCommand) -> impl Future<Output = bool> + Send + use<> {
         let (reply, verdict) = oneshot::channel();
         self.common

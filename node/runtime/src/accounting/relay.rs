@@ -29,16 +29,16 @@ enum Message {
     Done { id: u64, is_confirmed: bool },
 }
 
-/// Both maps are bounded by the senders' windows.
+/// The relayed requests in flight. Both maps are bounded by the senders' windows.
 #[derive(Debug, Default)]
 struct Requests {
-    /// Of this node, by the member that sends them.
+    /// This node's requests, keyed by the relaying member and the request ID.
     own: HashMap<(NodeId, u64), oneshot::Sender<bool>>,
-    /// Of other members. Removing an entry stops its retransmissions.
+    /// Requests relayed for other members. Removing an entry stops its retransmissions.
     foreign: HashMap<(NodeId, u64), Arc<()>>,
 }
 
-/// Both ends of the exchange.
+/// Relays accounting requests through other members, and on their behalf.
 #[derive(Clone, Debug)]
 pub(super) struct Relay {
     /// Weak, because the members own their listeners.
@@ -70,7 +70,8 @@ impl Relay {
         relay
     }
 
-    /// Whether a server has confirmed the request to `node`. Never returns if that member dies.
+    /// Sends a request through `node`, and returns whether a server confirmed it. Never returns if that
+    /// member dies.
     pub(super) async fn send(&self, node: NodeId, group: &str, content: &Content) -> bool {
         let Ok((packet, _)) = content.encode(0, b"", [0; 16]) else {
             return false;

@@ -1,4 +1,5 @@
-//! Delivers each record on the [`Route`] that the assessor chooses: directly, through another member, later or never.
+//! Routes each accounting record: directly to a server, through another member, held for later, or discarded.
+//! The fitness assessor chooses the [`Route`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,18 +27,18 @@ const REPLY_MARGIN: Duration = Duration::from_secs(2);
 /// The records of a group without accounting leave the table within this time.
 const SETTLED_WITHIN_MS: u64 = 2_000;
 
-/// The courier of a running node.
+/// The accounting client of a running node. It sends each record directly or through another member.
 #[derive(Clone, Debug)]
 pub struct Routed {
     common: Common,
     servers: Arc<Servers>,
     relay: Option<Relay>,
-    /// In table time.
+    /// When this client was created, in table time.
     started_ms: u64,
 }
 
 impl Routed {
-    /// From now on, this node also sends the records of other members.
+    /// Creates the client, and starts relaying the records of other members.
     pub fn new(common: Common, servers: Servers) -> Self {
         let servers = Arc::new(servers);
         let relay = common
@@ -52,7 +53,7 @@ impl Routed {
         }
     }
 
-    /// `None` on a standalone node.
+    /// Runs `ask` on the fitness assessor. Returns `None` on a standalone node.
     fn assess<T>(&self, ask: impl FnOnce(&mut Assessor) -> T) -> Option<T> {
         Some(ask(&mut self.common.members.as_ref()?.fitness()))
     }
@@ -89,7 +90,8 @@ impl Routed {
         }
     }
 
-    /// The direct attempt ends before a detour begins, so that no late copy follows the session's next record.
+    /// Sends a request directly, and falls back to another member. The direct attempt is cancelled first, so
+    /// that no late copy follows the session's next record.
     async fn send_directly(&self, group: &str, request: &Request) -> Outcome {
         let tried = clock::since_boot();
         let detour = |waited| self.assess(|it| it.detour(group, waited)).flatten();
@@ -136,7 +138,7 @@ impl Routed {
             return Outcome::Cancelled;
         };
         self.common.metrics.count(Counter::AccountingNoServer);
-        // Not throttled, because this line is all that remains for the bill.
+        // Not throttled, because this log line is the only remaining data for billing.
         tracing::error!(
             target: LOG_TARGET,
             session = %owed.session.acct_session_id,

@@ -15,25 +15,26 @@ use crate::aaa::radius::request::{Content, NasIdentity};
 use crate::config::Config;
 use crate::io::radius::{Answer, NoAnswer, Radius};
 
-/// How long a Start or Stop is repeated and tried at one server after the other, before the group counts as silent.
+/// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
 const RECORD_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The same for an interim.
+/// How long an Interim-Update is retried.
 const INTERIM_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The same for an Accounting-On: a copy that came after the first session had begun would end it.
+/// How long an Accounting-On is retried. It is short, because a copy that arrived after the first session's
+/// Start would end that session.
 const ON_PATIENCE: Duration = Duration::from_secs(2);
 
-/// The same for an Accounting-Off: the process waits for it.
+/// How long an Accounting-Off is retried. The shutdown waits for it.
 const OFF_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Tells our questions from those of sessions.
+/// The first token of accounting requests, above all tokens of Access-Requests.
 const TOKENS: u64 = 1 << 63;
 
-/// And those of a node that ends from those before.
+/// The first token of the requests sent at shutdown, above all other accounting tokens.
 const LAST_TOKENS: u64 = TOKENS | 1 << 62;
 
-/// See the module.
+/// The accounting client that sends directly to this node's configured servers.
 #[derive(Debug)]
 pub struct Servers {
     config: Arc<ArcSwap<Config>>,
@@ -42,7 +43,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Nothing is under way.
+    /// Creates the client for normal operation.
     pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<Radius>) -> Self {
         Self {
             config,
@@ -51,7 +52,7 @@ impl Servers {
         }
     }
 
-    /// Beside the others, for what is said last.
+    /// Creates a second client, with its own token range, for the requests at shutdown.
     pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<Radius>) -> Self {
         Self {
             config,
@@ -63,7 +64,8 @@ impl Servers {
     /// The attributes of a request, or the outcome of one that cannot be sent.
     pub(super) fn content(&self, request: &Request) -> Result<Content, Outcome> {
         let config = self.config.load();
-        // RFC 2867 has no updates of links, and one without a Start opens a session of its own at many servers.
+        // RFC 2867 defines no interim record for tunnel links, and many servers open a new session for an
+        // Interim-Update without a Start.
         if config.aaa.tunnel_links
             && matches!(request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
         {

@@ -14,7 +14,7 @@ use crate::peers::Frame;
 use crate::traffic::{Totals, reports};
 
 impl DeliveryTask {
-    /// This node's last word of sessions that are gone.
+    /// Reports this node's final counters for ended sessions to the other members.
     pub(super) fn close_stops(&mut self) {
         let desk = &self.common.table.published().accounting;
         desk.stop_times.expire(clock::since_boot());
@@ -35,7 +35,7 @@ impl DeliveryTask {
         let Some(members) = &self.common.members else {
             return;
         };
-        // Before the counters, whose arrival lets the owner finalize these Stops.
+        // Send the stop times first, because the arrival of the counters lets the owner finalize these Stops.
         let names = stops.iter().map(|owed| owed.session.acct_session_id.as_str());
         for report in desk.stop_times.reports(self.common.now(), names) {
             members.peers().order_all(&report);
@@ -44,13 +44,14 @@ impl DeliveryTask {
         let frames = reports::encode_closing(clock::unix(), totals, closed_before);
         for node in members.peers().connected() {
             for frame in &frames {
-                // What does not fit comes with the next report.
+                // If the send queue is full, the counters go with the next report.
                 members.peers().send(node, Frame::Counters(frame.clone()));
             }
         }
     }
 
-    /// Stops of which every node has said its last word get their traffic, by the table, so that each copy says the same.
+    /// Starts to finalize the Stops for which all nodes have reported their counters. The totals are
+    /// committed to the table, so that every copy of a Stop has the same values.
     pub(super) fn finalize_stops(&mut self) {
         if self
             .common
@@ -140,7 +141,7 @@ impl DeliveryTask {
         });
     }
 
-    /// The real ends of those of these Stops whose sessions were cleared during an outage.
+    /// Returns the real end times for the Stops whose sessions were cleared during an outage.
     fn stop_times(&self, sequences: &[u64]) -> Vec<StopTime> {
         let (known, now) = (
             &self.common.table.published().accounting.stop_times,

@@ -22,37 +22,37 @@ use crate::peers::{Hello, Past};
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
 
-/// Clocks that differ by less, in seconds, are not worth a word.
+/// The smallest clock difference that is reported, in seconds.
 const CLOCK_OFF_MIN_S: u64 = 60;
 
 /// Releases that support this table version send fitness notes.
 const FITNESS_FROM: u32 = 12;
 
-/// What a member has otherwise than this node.
+/// A difference between a member and this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Difference {
-    /// No version of commands and records is known to both.
+    /// The two nodes support no common session table version.
     Versions {
-        /// Its program.
+        /// The member's software version.
         program: String,
-        /// The oldest and the newest that it knows.
+        /// The oldest and newest table versions that the member supports.
         theirs: (u32, u32),
-        /// And we.
+        /// The oldest and newest table versions that this node supports.
         ours: (u32, u32),
     },
     /// Names, prefixes and gateways of `[[pool]]`.
     Pools,
     /// `[[member]]`, or `[cluster] isolation_limit`
     Members,
-    /// `[[lac]]` and `[[user]]`, secrets and passwords among them.
+    /// `[[lac]]`, `[[user]]`, policies or filters, including secrets and passwords.
     Subscribers,
-    /// Its wall clock, by so many seconds: ahead of ours if positive.
+    /// The offset of the member's wall clock in seconds, positive if it is ahead.
     Clock(i64),
-    /// These sections, each with its keys if only a few differ.
+    /// The configuration sections that differ, each with its keys if only a few differ.
     Sections(Vec<String>),
 }
 
-/// This node's digests, and what the others last said.
+/// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
 pub struct Agreements(Mutex<State>);
 
@@ -75,19 +75,19 @@ struct Heard {
     agreement: Option<Agreement>,
     past: Past,
     generation: u64,
-    /// By how many seconds its clock is ahead of ours, if that is worth a word.
+    /// How many seconds the member's clock is ahead of ours, if the difference is large enough to report.
     ahead: Option<i64>,
-    /// As last logged.
+    /// The differences that were last logged.
     logged: Vec<Difference>,
 }
 
 impl Difference {
-    /// Whether a node that differs so must not join those who do not.
+    /// Returns whether this difference prevents a node from joining the cluster.
     pub fn is_grave(&self) -> bool {
         matches!(self, Self::Versions { .. } | Self::Pools)
     }
 
-    /// What is wrong, and what to do about it.
+    /// Describes the difference and its remedy.
     pub fn text(&self, node: NodeId) -> String {
         match self {
             Self::Versions {
@@ -134,7 +134,7 @@ impl Difference {
     }
 }
 
-/// In words, the way a person would say how far a clock is off.
+/// Formats a duration roughly, in seconds, minutes, hours or days.
 pub fn span(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
@@ -145,7 +145,8 @@ pub fn span(seconds: u64) -> String {
 }
 
 impl Agreements {
-    /// Nobody was heard yet. `versions` are the oldest and newest of commands and records that this program knows.
+    /// Creates the state with no member reports. `versions` holds the oldest and newest table versions that
+    /// this release supports.
     pub fn new(ours: Agreement, versions: (u32, u32)) -> Self {
         Self(Mutex::new(State {
             settings: Settings::default(),
@@ -155,7 +156,7 @@ impl Agreements {
         }))
     }
 
-    /// A member said Hello.
+    /// Records a member's Hello.
     pub fn hello(&self, node: NodeId, hello: &Hello) {
         let mut state = self.state();
         let (logged, settings) = match state.heard.remove(&node) {
@@ -180,7 +181,7 @@ impl Agreements {
         state.log(node);
     }
 
-    /// A member has another configuration now.
+    /// Records a member's new digests after its reload.
     pub fn changed(&self, node: NodeId, agreement: Agreement) {
         let mut state = self.state();
         if let Some(heard) = state.heard.get_mut(&node) {
@@ -189,7 +190,7 @@ impl Agreements {
         }
     }
 
-    /// A member has sent the digests of its keys.
+    /// Records the per-key digests that a member has sent.
     pub(super) fn set_settings_of(&self, node: NodeId, settings: Settings) {
         let mut state = self.state();
         let sections = state.settings.differences(&settings);
@@ -219,7 +220,8 @@ impl Agreements {
             .is_some_and(|heard| heard.versions.1 < FITNESS_FROM)
     }
 
-    /// A member's wall clock was at `theirs` when ours was at `ours`, a moment ago.
+    /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
+    /// (`ours`).
     pub fn clock(&self, node: NodeId, theirs: Duration, ours: Duration) {
         let ahead = theirs.as_secs().cast_signed() - ours.as_secs().cast_signed();
         let mut state = self.state();
@@ -234,7 +236,7 @@ impl Agreements {
         state.log(node);
     }
 
-    /// This node has another configuration now.
+    /// Sets this node's digests after a reload.
     pub fn reconfigure(&self, ours: Agreement) {
         let mut state = self.state();
         state.ours = ours;
@@ -242,18 +244,18 @@ impl Agreements {
         nodes.into_iter().for_each(|node| state.log(node));
     }
 
-    /// What a member has otherwise than this node, as far as it was heard.
+    /// Returns the known differences between a member and this node.
     pub fn differences(&self, node: NodeId) -> Vec<Difference> {
         self.state().differences(node)
     }
 
-    /// Whether a member has other `[[member]]`s than this node, as far as it was heard.
+    /// Returns whether a member is known to have different `[[member]]` sections.
     pub fn has_other_members(&self, node: NodeId) -> bool {
         self.differences(node).contains(&Difference::Members)
     }
 
-    /// What those who were heard remember of the cluster, as they said last. After a recovery, a joining node also hears
-    /// nodes with obsolete data, whose memory counts as empty.
+    /// Returns the cluster history that each member last reported. After a recovery, a joining node can also
+    /// reach nodes with obsolete data, whose history is treated as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, Past> {
         let heard = &self.state().heard;
         let newest = heard.values().map(|heard| heard.generation).max();
@@ -264,8 +266,8 @@ impl Agreements {
         heard.iter().map(|(node, heard)| (*node, past(heard))).collect()
     }
 
-    /// Why this node, which is about to start, must not: it differs gravely from most of those heard, itself among them; or
-    /// from the leader where as many agree.
+    /// Returns why this node must not start: it is incompatible with the majority of the known members,
+    /// counting itself. In a tie, the leader's side wins.
     pub fn refusal(&self, leader: NodeId) -> Option<String> {
         let state = self.state();
         let grave = |node: NodeId| state.differences(node).into_iter().find(Difference::is_grave);
@@ -324,7 +326,7 @@ impl State {
         found
     }
 
-    /// Each difference once, however often its node connects.
+    /// Logs each difference once, however often the member reconnects.
     fn log(&mut self, node: NodeId) {
         let found = self.differences(node);
         let Some(heard) = self.heard.get_mut(&node) else {

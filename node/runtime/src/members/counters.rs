@@ -27,7 +27,8 @@ const PAUSES_MAX: usize = 16;
 /// How long a query waits for members that are connected.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Receives from the moment that the first member connects, because a full report is sent only once.
+/// Receives counter messages. It listens from the first connection on, because a full report is sent only
+/// once.
 #[derive(Debug, Default)]
 pub(crate) struct CounterListener {
     pub(crate) exchange: Exchange,
@@ -88,7 +89,7 @@ impl Members {
         self.exchange().plan(now, &peers)
     }
 
-    /// Sends a periodic report, to each member in the form that its release knows. Blocks.
+    /// Sends a periodic report to each member, in the format that its release supports. This call blocks.
     pub(crate) fn send_report(
         &self,
         plan: &Plan,

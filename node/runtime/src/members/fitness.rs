@@ -1,7 +1,8 @@
-//! What each member lacks for its work: a filter, RADIUS servers, or replies from them.
+//! Tracks whether each member is fit to serve subscribers, or lacks a filter, RADIUS servers or replies from
+//! them.
 //!
-//! Members exchange [`Note`]s several times per second. From these, each node's [`Assessor`] decides whether the node
-//! is *unfit*. The leader moves the groups of an unfit node as it does for a full disk.
+//! Members exchange [`Note`]s several times per second. From these, each node's [`Assessor`] decides whether
+//! the node is *unfit*. The leader moves the groups of an unfit node as it does for a full disk.
 
 mod assessor;
 mod lack;
@@ -62,7 +63,8 @@ impl Members {
             .unwrap_or_default()
     }
 
-    /// Whether a member is unfit and lacks a filter, so that no other node should leave its traffic to it.
+    /// Returns whether a member is unfit and lacks a filter. Other nodes must not rely on it to forward their
+    /// traffic.
     pub(super) fn drops_sessions(&self, node: NodeId) -> bool {
         self.is_unfit(node) && self.lacks(node).iter().any(Lack::affects_forwarding)
     }
@@ -73,7 +75,7 @@ impl Members {
         self.peers.order_all(&Topic::Fitness.encode(&message));
     }
 
-    /// Another member, as the assessor needs to know it.
+    /// Builds the assessor's view of another member.
     pub fn peer(&self, node: NodeId) -> Peer {
         let mut reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
         // Slow service by a stalling member is better than none.

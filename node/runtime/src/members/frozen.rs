@@ -1,7 +1,9 @@
-//! What the members know about each other while one of them is *frozen*: its session table has failed, and it only forwards.
+//! Exchanges status reports between members while one of them is *frozen*: its session table has failed, and
+//! it only forwards.
 //!
-//! A frozen member takes no part in Raft and sends no probes. It sends a [`Note`] several times per second, and the other
-//! members do the same for as long as they receive those. The peers thread records notes and probes, and [`Freeze`] decides.
+//! A frozen member takes no part in Raft and sends no heartbeats. It sends a [`Note`] several times per
+//! second, and the other members do the same for as long as they receive these reports. The peers thread
+//! records reports and heartbeats, and [`Freeze`] decides when the member exits or may restart.
 
 mod rules;
 
@@ -18,33 +20,33 @@ use super::topics::{Listener, Topic};
 use crate::api::TableFailure;
 use crate::io::clock;
 
-/// Time between two notes.
+/// Interval between a member's reports.
 pub const NOTE_INTERVAL: Duration = Duration::from_millis(250);
-/// A note or a probe is current for this long.
+/// How long a report or a heartbeat is valid.
 const CURRENT: Duration = Duration::from_secs(2);
-/// Releases that support this table version send notes.
+/// Releases that support this table version send freeze reports.
 const NOTES_FROM: u32 = 12;
 
-/// A member's report on itself.
+/// The status that a member reports while any member is frozen.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Note {
-    /// Why it is frozen; `None` if it is not.
+    /// Why the member is frozen, or `None` if it is not.
     pub failure: Option<TableFailure>,
-    /// How well it forwards.
+    /// How well the member forwards.
     pub rank: Rank,
-    /// Whether it is about to be restarted.
+    /// Whether the member is about to be restarted.
     pub turn: Turn,
 }
 
 impl Note {
-    /// The note in a `Frame::Order`, if that is one.
+    /// Decodes the payload of a `Frame::Order`. Returns `None` for other messages.
     pub fn of_order(order: &[u8]) -> Option<Self> {
         serde_json::from_slice(order.strip_prefix(&Topic::Frozen.encode(&[])[..])?).ok()
     }
 }
 
-/// The latest note and probe of each member, and this node's own decisions.
+/// The latest report and heartbeat of each member, and this node's own freeze state.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     notes: Mutex<BTreeMap<NodeId, (Duration, Note)>>,
@@ -57,7 +59,7 @@ impl Notes {
         lock(&self.probes).insert(from, now);
     }
 
-    /// A new process of this member has connected.
+    /// Discards a member's report, because a new process of that member has connected.
     pub(super) fn forget(&self, node: NodeId) {
         lock(&self.notes).remove(&node);
     }
@@ -104,13 +106,13 @@ impl Members {
         self.is_alive(me) && !self.frozen().is_empty() && !self.group().is_quorum(&running)
     }
 
-    /// Sends this node's note to all connected members.
+    /// Sends this node's report to all connected members.
     pub fn send_note(&self, note: &Note) {
         let message = serde_json::to_vec(note).expect("a note has only plain fields");
         self.peers.order_all(&Topic::Frozen.encode(&message));
     }
 
-    /// The decisions of this node while it is frozen.
+    /// Locks the state machine that decides when this frozen node exits or may restart.
     pub fn freeze(&self) -> MutexGuard<'_, Freeze> {
         lock(&self.heard.frozen.own)
     }
@@ -136,7 +138,8 @@ impl Members {
         }
     }
 
-    /// A rollback can be the remedy. An older release sends no notes, but it forwards if it follows a leader.
+    /// Estimates the rank of a member whose release sends no reports, since a rollback can be the remedy for
+    /// a freeze. Such a member forwards if it is in sync with a leader.
     fn rank_of_older_release(&self, node: NodeId) -> Option<Rank> {
         let peer = self
             .peers

@@ -11,7 +11,7 @@ use holdfast_protocol::Group;
 
 use crate::lns::handover::Phase;
 
-/// Of each group: how many of its tunnels have something under way, and its phase if it is about to go.
+/// For each group, the handover phase and the number of tunnels with work in progress.
 #[derive(Debug)]
 pub struct Departures {
     under_way: [AtomicU32; 256],
@@ -33,13 +33,13 @@ impl Default for Departures {
 }
 
 impl Departures {
-    /// The group is about to go. `false` if it was already: somebody else looks after it.
+    /// Starts the handover of a group. Returns `false` if another caller has already started it.
     pub fn claim(&self, group: Group) -> bool {
         let phase = &self.phases[group.index()];
         phase.compare_exchange(STAYS, FINISHES, Relaxed, Relaxed).is_ok()
     }
 
-    /// By whoever has claimed it.
+    /// Sets the handover phase. Only the caller that claimed the group may do this.
     pub fn set_phase(&self, group: Group, phase: Phase) {
         let phase = match phase {
             Phase::Finishing { holds_calls: false } => FINISHES,
@@ -49,27 +49,27 @@ impl Departures {
         self.phases[group.index()].store(phase, Relaxed);
     }
 
-    /// It is gone, or stays.
+    /// Ends the handover, whether or not the group has moved.
     pub fn release(&self, group: Group) {
         self.phases[group.index()].store(STAYS, Relaxed);
     }
 
-    /// Whether the group is about to go: nothing new shall get a place in it.
+    /// Returns whether the group is being handed over. Nothing new should be placed in such a group.
     pub fn is_going(&self, group: Group) -> bool {
         self.phases[group.index()].load(Relaxed) != STAYS
     }
 
-    /// Whether new calls wait for their answer.
+    /// Returns whether replies to the group's new calls are delayed.
     pub fn holds_calls(&self, group: Group) -> bool {
         matches!(self.phases[group.index()].load(Relaxed), HOLDS_CALLS | LEAVES)
     }
 
-    /// Whether what arrives is for the next owner.
+    /// Returns whether the group's incoming messages are left to the next owner.
     pub fn is_leaving(&self, group: Group) -> bool {
         self.phases[group.index()].load(Relaxed) == LEAVES
     }
 
-    /// Whether a tunnel of the group has something under way.
+    /// Returns whether any tunnel of the group has work in progress.
     pub fn has_under_way(&self, group: Group) -> bool {
         self.under_way[group.index()].load(Relaxed) > 0
     }
@@ -84,7 +84,7 @@ pub struct UnderWayFlag {
 }
 
 impl UnderWayFlag {
-    /// Nothing is under way yet.
+    /// Creates a cleared flag.
     pub fn new(departures: Arc<Departures>, group: Group) -> Self {
         Self {
             departures,
@@ -93,7 +93,7 @@ impl UnderWayFlag {
         }
     }
 
-    /// How it is now.
+    /// Sets whether the tunnel has work in progress.
     pub fn set(&mut self, under_way: bool) {
         let count = &self.departures.under_way[self.group.index()];
         match (self.under_way, under_way) {
@@ -111,38 +111,39 @@ impl Drop for UnderWayFlag {
     }
 }
 
-/// Said from node to node by `Frame::Order`. Who does not know it passes it over.
+/// A handover message between nodes, sent in a `Frame::Order`. Releases that do not support a message ignore
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// Hand these groups of yours over.
+    /// Asks the receiver to hand over some of its groups.
     HandOver(HandOver),
-    /// I am being stopped: give me nothing.
+    /// The sender is shutting down and must not be given groups.
     Stopping,
     /// An operator has drained the receiver, which must not take its groups back automatically.
     Drained,
 }
 
-/// Groups that are to be handed over by their owner.
+/// A request to an owner to hand over groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HandOver {
-    /// Which, in ascending order.
+    /// The groups, in ascending order.
     pub groups: Vec<Group>,
-    /// To whom, if that node can take them when the time comes.
+    /// The new owner, provided that it can take the groups when they are ready.
     pub to: NodeId,
-    /// The owner is being drained: somebody else shall lead, too.
+    /// Whether the owner is being drained, and should also give up the Raft leadership.
     pub lead: bool,
 }
 
-/// First octets of the orders; a digest of the configuration begins with its version, 1, and has another length.
+/// The type octets of the messages. A configuration digest starts with its version, 1, and has a different
+/// length.
 const HAND_OVER: u8 = 0xd0;
 const STOPPING: u8 = 0xd1;
 const DRAINED: u8 = 0xdf;
 
-/// Octets of a set of groups, one bit each, the lowest first.
+/// Length of the group bitmap, which has one bit per group, lowest group first.
 const GROUP_OCTETS: usize = 32;
 
 impl Notice {
-    /// As it is sent.
     pub fn encode(&self) -> Vec<u8> {
         let order = match self {
             Self::Stopping => return vec![STOPPING],
@@ -159,7 +160,7 @@ impl Notice {
         octets
     }
 
-    /// As it came; `None` if it is another order, or makes no sense.
+    /// Decodes a message. Returns `None` if it is malformed or of another type.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         match octets {
             [STOPPING] => Some(Self::Stopping),

@@ -24,23 +24,24 @@ use super::topics::{Listeners, Topic};
 use super::turns::Turns;
 use crate::io::Entrance;
 
-/// Orders to hand groups over that may wait. One more is passed over, and whoever gave it moves the groups himself.
+/// Maximum queued handover requests. Further requests are ignored, and their sender then moves the groups
+/// itself.
 const HAND_OVERS_MAX: usize = 64;
 
-/// What another member sent, or became, for the table's thread.
+/// A message or state change of another member, for the table's thread.
 #[derive(Debug)]
 pub enum FromPeer {
     /// A message of the Raft group.
     Raft(Vec<u8>),
-    /// A probe or its answer.
+    /// A heartbeat or its reply.
     Probe(NodeId, Vec<u8>),
-    /// Nobody listens at its address any more: its process is gone.
+    /// Nothing listens at the member's address any more, so its process has exited.
     Gone(NodeId),
-    /// It belongs to the cluster as it was recovered without us.
+    /// The member belongs to a cluster that was recovered without this node.
     Superseded(NodeId),
 }
 
-/// What comes in for everybody, shared with [`super::Members`].
+/// The state received from other members, shared with [`super::Members`].
 #[derive(Debug)]
 pub struct Heard {
     pub(crate) agreements: Arc<Agreements>,
@@ -56,27 +57,26 @@ pub struct Heard {
     pub(crate) trunks: super::trunks::TrunkReports,
     pub(crate) topics: Listeners,
     pub(crate) frozen: Arc<Notes>,
-    /// A member was connected, which may know nothing of earlier reports.
+    /// Set when a member connects, because it may have missed earlier reports.
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
     pub(crate) drained: AtomicBool,
-    /// This node has stepped aside to attach the XDP program.
+    /// Set while this node is out of service to attach the XDP program.
     pub(crate) resets_links: AtomicBool,
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
-    /// Who may be restarted, while this node leads.
+    /// The restart lock. It is used only while this node is the leader.
     pub(crate) turns: Mutex<Turns>,
-    /// By member, the process that was last connected.
+    /// The boot ID of each member's most recently connected process.
     boots: Mutex<BTreeMap<NodeId, u64>>,
     pub(crate) hand_overs: mpsc::Sender<HandOver>,
-    /// Until the server takes it.
+    /// The receiver of handover requests, until the server takes it.
     pub(crate) ordered: Mutex<Option<mpsc::Receiver<HandOver>>>,
-    /// The packet threads start after the connections.
+    /// Set later, because the packet threads start after the peer connections.
     pub(crate) entrance: OnceLock<Entrance>,
 }
 
 impl Heard {
-    /// Nothing yet.
     pub fn new(agreements: Agreements) -> Self {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
         let (topics, frozen) = (Listeners::default(), Arc::<Notes>::default());
@@ -112,8 +112,8 @@ impl Heard {
         }
     }
 
-    /// A member was connected. A process that is being stopped stays so, however often it is connected anew; another one of the
-    /// same member is not.
+    /// Records that a member has connected. Its stopping flag survives reconnects of the same process, and is
+    /// cleared for a new process.
     pub(crate) fn came_up(&self, node: NodeId, boot: u64) {
         let mut boots = self.boots.lock().expect("nothing panics with the map locked");
         if boots.insert(node, boot) != Some(boot) {
@@ -122,7 +122,7 @@ impl Heard {
         }
     }
 
-    /// The process of a member that was last connected.
+    /// Returns the boot ID of the member's most recently connected process.
     pub(crate) fn boot(&self, node: NodeId) -> Option<u64> {
         let boots = self.boots.lock().expect("nothing panics with the map locked");
         boots.get(&node).copied()

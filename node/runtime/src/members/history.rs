@@ -3,25 +3,26 @@
 
 const TAG: u8 = 0xd7;
 
-/// An order of four octets ends a session, so this is longer, whatever the user is called.
+/// The tag of a deletion request. Any four-octet message is a disconnect command, so the tag alone must be
+/// longer than that.
 const FORGET: [u8; 5] = [0xd8; 5];
 
-/// As it is sent. Who does not know the message passes it over.
+/// Encodes a history record. Releases that do not support the message ignore it.
 pub fn encode(record: &[u8]) -> Vec<u8> {
     [&[TAG], record].concat()
 }
 
-/// As it came; `None` if it is something else.
+/// Returns the history record in a message, or `None` for other messages.
 pub fn decode(octets: &[u8]) -> Option<&[u8]> {
     octets.strip_prefix(&[TAG])
 }
 
-/// An order to delete what is kept of a user.
+/// Encodes a request to delete a user's records.
 pub fn encode_forget(user: &[u8]) -> Vec<u8> {
     [&FORGET[..], user].concat()
 }
 
-/// Whom it names; `None` if it is something else.
+/// Returns the user name in a deletion request, or `None` for other messages.
 pub fn decode_forget(octets: &[u8]) -> Option<&[u8]> {
     octets.strip_prefix(&FORGET)
 }

@@ -7,23 +7,24 @@ use std::sync::Mutex;
 use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 
-/// First octet of the order; see [`super::handover`] for the others.
+/// The message's type octet. See [`super::handover`] for other types.
 const HOST: u8 = 0xd4;
 
-/// Networks that a member may name; a host has some tens. It tells the first, and is taken at its word for no more.
+/// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
+/// receiver rejects one.
 pub const HOST_NETWORKS_MAX: usize = 1_024;
 
-/// By member what it last said.
+/// The host networks that each member last reported.
 #[derive(Debug, Default)]
 pub struct Hosts(Mutex<BTreeMap<NodeId, Vec<IpNet>>>);
 
 impl Hosts {
-    /// A member has said it.
+    /// Stores a member's report.
     pub(crate) fn set(&self, node: NodeId, networks: Vec<IpNet>) {
         self.lock().insert(node, networks);
     }
 
-    /// What a member last said, also while it does not answer.
+    /// Returns the networks that a member last reported, even if it is unreachable now.
     pub fn of(&self, node: NodeId) -> Vec<IpNet> {
         self.lock().get(&node).cloned().unwrap_or_default()
     }
@@ -33,7 +34,8 @@ impl Hosts {
     }
 }
 
-/// As it is sent: of each network the length of its prefix and of its address, then that. Who does not know the order passes it over.
+/// Encodes each network as prefix length, address length and address. Releases that do not support the
+/// message ignore it.
 pub fn encode(networks: &[IpNet]) -> Vec<u8> {
     let mut octets = vec![HOST];
     for net in networks.iter().take(HOST_NETWORKS_MAX) {
@@ -52,7 +54,7 @@ pub fn encode(networks: &[IpNet]) -> Vec<u8> {
     octets
 }
 
-/// As it came; `None` if it is another order, or makes no sense.
+/// Decodes a message. Returns `None` if it is malformed or of another type.
 pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
     let mut rest = octets.strip_prefix(&[HOST])?;
     let mut networks = Vec::new();

@@ -1,7 +1,8 @@
-//! Asks the other members what they observe about some sessions.
+//! Queries the other members for session diagnostics, such as drop counters and negotiation state.
 //!
-//! Drop counters are kept by the node that forwards a packet, and the state of a negotiation by the session's owner;
-//! neither is in the table. A member of an older release ignores the query, and is reported as not having answered.
+//! Drop counters are kept by the node that forwards a packet, and the state of a negotiation by the session's
+//! owner; neither is in the table. A member of an older release ignores the query, and is reported as not
+//! having answered.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,15 +17,16 @@ use tokio::sync::mpsc;
 const QUESTION: u8 = 0xe0;
 const ANSWER: u8 = 0xe1;
 
-/// Questions of other members that may wait. More are dropped and counted as `orders_dropped_total`.
+/// Maximum queued queries from other members. Further queries are dropped and counted in
+/// `orders_dropped_total`.
 const QUESTIONS_MAX: usize = 64;
-/// Answers to one question that may wait: more than a cluster has members.
+/// Maximum queued replies to one query. It exceeds the size of any cluster.
 const ANSWERS_MAX: usize = 64;
 
-/// What a member wants to know.
+/// A request for diagnostics of some sessions.
 #[derive(Clone, PartialEq, Message)]
 pub struct Question {
-    /// If not empty: which calls that are not online yet have sent a user name that matches this search text.
+    /// If not empty, selects the calls in setup whose user name matches this search text.
     #[prost(string, tag = "1")]
     pub who: String,
     /// The sessions to report on, each as tunnel ID << 16 | session ID.
@@ -32,7 +34,7 @@ pub struct Question {
     pub sessions: Vec<u32>,
 }
 
-/// What one member observes.
+/// One member's reply to a diagnostic query.
 #[derive(Clone, PartialEq, Message)]
 pub struct Answer {
     #[prost(message, repeated, tag = "1")]
@@ -42,7 +44,7 @@ pub struct Answer {
 /// What one member observes about one session. See [`crate::api::Diagnosis`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Observation {
-    /// As in the question.
+    /// The session, as tunnel ID << 16 | session ID.
     #[prost(uint32, tag = "1")]
     pub session: u32,
     #[prost(message, repeated, tag = "2")]
@@ -64,12 +66,12 @@ pub struct Observation {
     pub ipsec: Option<IpsecState>,
     #[prost(message, optional, tag = "10")]
     pub ipsec_to_next_lns: Option<IpsecState>,
-    /// From any member that does not serve the session.
+    /// Set by any member that does not serve the session.
     #[prost(message, optional, tag = "11")]
     pub unserved: Option<Unserved>,
 }
 
-/// See [`crate::api::Unserved`].
+/// The wire form of [`crate::api::Unserved`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Unserved {
     #[prost(uint64, tag = "1")]
@@ -78,7 +80,7 @@ pub struct Unserved {
     pub undecodable: String,
 }
 
-/// See [`TunnelIpsec`].
+/// The wire form of [`TunnelIpsec`].
 #[derive(Clone, PartialEq, Message)]
 pub struct IpsecState {
     #[prost(string, tag = "1")]
@@ -133,10 +135,10 @@ pub struct Drops {
     pub last_seconds_ago: u64,
 }
 
-/// A question of another member, with its sender and its number.
+/// Another member's query, with its sender and its ID.
 pub type Asked = (NodeId, u64, Question);
 
-/// Our questions that wait for answers, and the others' questions that wait for us.
+/// This node's queries that await replies, and the queue of other members' queries.
 #[derive(Debug)]
 pub struct Inquiries {
     open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
@@ -156,21 +158,22 @@ impl Default for Inquiries {
 }
 
 impl Question {
-    /// As it is sent.
+    /// Encodes the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
         [&[QUESTION], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
 impl Answer {
-    /// As it is sent, for the question with this number.
+    /// Encodes the reply to the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
         [&[ANSWER], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
 impl Inquiries {
-    /// The answers to the question with this number, until the receiver is dropped.
+    /// Registers the query `number`, and returns a channel that gets its replies until the receiver is
+    /// dropped.
     pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
         let (sender, answers) = mpsc::channel(ANSWERS_MAX);
         let mut open = lock(&self.open);
@@ -179,7 +182,8 @@ impl Inquiries {
         answers
     }
 
-    /// Takes a message of another member. `None`: it is neither a question nor an answer. `Some(false)`: too many questions wait.
+    /// Handles a message from another member. Returns `None` if it is neither a query nor a reply, and
+    /// `Some(false)` if the query queue is full.
     pub fn take(&self, from: NodeId, message: &[u8]) -> Option<bool> {
         let (kind, rest) = message.split_first()?;
         let (number, body) = rest.split_first_chunk()?;
@@ -201,7 +205,7 @@ impl Inquiries {
         }
     }
 
-    /// The others' questions; to be taken once.
+    /// Takes the receiver of other members' queries. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<Asked>> {
         lock(&self.inbox).take()
     }

@@ -1,8 +1,8 @@
 //! Join requests for `[cluster] automatic`, where the membership follows the configuration.
 //!
-//! A node that wants to join repeatedly sends a request (a knock) to every member that it reaches. The member that acts
-//! for the cluster sees which nodes want to join and which are no longer configured, and issues the commands that an
-//! operator would, one at a time.
+//! A joining node repeatedly sends a request to every member that it reaches. One member, normally the
+//! leader, checks which nodes request to join and which are no longer configured, and issues the commands
+//! that an operator would, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -10,29 +10,30 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 
-/// First octet of the message; see [`super::handover`] for the others.
+/// The message's type octet. See [`super::handover`] for other types.
 const KNOCK: u8 = 0xd6;
-/// A knock counts for so long: whoever still waits knocks again.
+/// How long a join request is valid. A node that is still waiting repeats its request.
 pub const KNOCK_COUNTS: Duration = Duration::from_secs(5);
 
-/// What a node that knocks says of itself.
+/// A node's request to join the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Knock {
-    /// The process. What one before it said counts no more.
+    /// The boot ID of the sending process. Requests of earlier processes are ignored.
     pub boot: u64,
-    /// It was a member, and has lost its disk: it has to be taken out before it can be taken in.
+    /// Whether the node was a member and has lost its data. It must then be removed before it can be added
+    /// again.
     pub has_lost: bool,
 }
 
 impl Knock {
-    /// As it is sent. Who does not know the message passes it over.
+    /// Encodes the request. Releases that do not support it ignore it.
     pub fn encode(self) -> Vec<u8> {
         let mut octets = vec![KNOCK, u8::from(self.has_lost)];
         octets.extend(self.boot.to_be_bytes());
         octets
     }
 
-    /// As it came; `None` if it is something else.
+    /// Decodes a request. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let [KNOCK, lost, boot @ ..] = octets else {
             return None;
@@ -44,7 +45,7 @@ impl Knock {
     }
 }
 
-/// Who has knocked lately.
+/// The most recent join request of each node.
 #[derive(Debug, Default)]
 pub struct Knocks(Mutex<BTreeMap<NodeId, (Knock, Instant)>>);
 
@@ -54,7 +55,8 @@ impl Knocks {
         all.insert(from, (knock, Instant::now()));
     }
 
-    /// Those who wait, by `boot` of the process that is connected now.
+    /// Returns the unexpired requests of currently connected processes. `boot` returns a node's current boot
+    /// ID.
     pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, Knock> {
         let mut all = self.0.lock().expect("nothing panics with the map locked");
         all.retain(|_, (_, at)| at.elapsed() < KNOCK_COUNTS);
@@ -66,25 +68,24 @@ impl Knocks {
     }
 }
 
-/// The cluster as the node sees it that may act for it.
+/// The cluster state from which the next automatic membership change is decided.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub me: NodeId,
-    /// [`NodeId::NONE`] while there is none.
+    /// [`NodeId::NONE`] while there is no leader.
     pub leader: NodeId,
-    /// In this node's file.
+    /// The members in this node's configuration.
     pub listed: BTreeSet<NodeId>,
-    /// Who belongs to the Raft group, with a vote or not yet.
+    /// The members of the Raft group, including those that are not voters yet.
     pub group: BTreeSet<NodeId>,
-    /// Who has a vote.
     pub voters: BTreeSet<NodeId>,
     pub alive: BTreeSet<NodeId>,
-    /// Those whose files have other members.
+    /// The nodes whose configuration has a different member list.
     pub differ: BTreeSet<NodeId>,
     pub knocks: BTreeMap<NodeId, Knock>,
 }
 
-/// What is to be done next.
+/// The next change to the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Add(NodeId),
@@ -92,10 +93,11 @@ pub enum Step {
 }
 
 impl View {
-    /// `None` where nothing is to be done, or by another node, or while the files that count differ: some have not been changed yet.
+    /// Returns the next membership change. Returns `None` if no change is needed, if another node is
+    /// responsible, or while the member lists of the remaining members still differ.
     pub fn next_step(&self) -> Option<Step> {
         let stays = |node: &&NodeId| self.group.contains(*node) && self.alive.contains(*node);
-        // A leader that is to go has the old file, or none of ours.
+        // A leader that is being removed has an outdated or unrelated configuration, so another member acts.
         let acts = match self.listed.contains(&self.leader) {
             true => self.leader,
             false => *self.listed.iter().find(stays)?,
@@ -110,7 +112,8 @@ impl View {
         }
         let knocking = || self.knocks.iter().filter(|(node, _)| self.listed.contains(*node));
         let lost = knocking().find(|(node, knock)| knock.has_lost && self.group.contains(*node));
-        // The dead first: without them fewer make a majority. Of others the last, as a StatefulSet stops them.
+        // Remove dead members first, which lowers the quorum. Then remove the highest ID, as a StatefulSet
+        // does.
         let unlisted = self.group.iter().filter(|node| !self.listed.contains(*node));
         let unlisted = unlisted.max_by_key(|node| (!self.alive.contains(*node), **node));
         let new = knocking().find(|(node, knock)| !knock.has_lost && !self.voters.contains(*node));
@@ -127,7 +130,7 @@ mod tests {
         ids.iter().map(|id| NodeId::new(*id)).collect()
     }
 
-    /// Three members that agree; node 1 leads.
+    /// Returns a view of three members with the same configuration and node 1 as leader.
     fn view(listed: &[u64]) -> View {
         View {
             me: NodeId::new(1),

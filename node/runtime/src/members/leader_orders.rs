@@ -1,7 +1,8 @@
-//! The messages for commands that only the leader can carry out. A node sends its operator's command to the leader, and
-//! the leader answers. Members also use these messages to tell a node that it was removed from the cluster.
+//! Forwards operator commands that only the leader can execute, and returns the leader's replies. Members
+//! also use these messages to notify a node that it was removed from the cluster.
 //!
-//! Each message is a tag followed by JSON. Older versions know shorter commands, and ignore unknown tags.
+//! Each message is a tag followed by JSON. Older releases support only shorter commands, and ignore unknown
+//! tags.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,81 +15,79 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::api::{ApiError, ClusterOrder};
 
-/// Orders of other nodes that wait to be carried out. More are dropped and counted.
+/// Maximum queued commands from other nodes. Further commands are dropped and counted.
 const ORDERS_MAX: usize = 16;
 
-/// How long the asker of an order waits for the answer, where it does not say: an older version.
+/// The timeout of a request from an older release, which does not send one.
 const PATIENCE_UNSAID: Duration = Duration::from_secs(26);
 
-/// The longest that an asker can say that it waits.
+/// Upper limit for the timeout in a request.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
 
-/// A word that a node is no member counts for so long: it is said again each second while it is so.
+/// How long a notice that this node is not a member is valid. The notice is repeated every second.
 const WORD: Duration = Duration::from_secs(5);
 
 const ASK: u8 = 2;
 const ANSWER: u8 = 3;
 const NO_MEMBER: u8 = 4;
 
-/// What became of an order that the leader carried out.
+/// The result of a command that the leader executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It is done; so many groups are about to move.
+    /// The command has completed.
     Done {
-        /// Of 256.
+        /// How many of the 256 groups are about to move.
         groups_moved: u32,
     },
-    /// The leader was to be removed. It has given its groups and the lead away; the new leader has to be asked.
+    /// The command removes the leader itself. It has handed over its groups and the leadership, so the
+    /// command must be repeated at the new leader.
     HandedOver {
-        /// Of 256.
+        /// How many of the 256 groups were handed over.
         groups_moved: u32,
     },
 }
 
-/// What became of an order, as its asker is told.
+/// The result that the requester receives.
 pub type Answer = Result<Outcome, ApiError>;
 
-/// A message of this module.
+/// A request to the leader, its reply, or a notice of removal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Carry this out, you lead.
+    /// A command for the leader to execute.
     Ask(Asked),
-    /// What became of it.
+    /// The leader's reply.
     Answered(Answered),
-    /// You are no member of the group.
+    /// The receiver is not a member of the Raft group.
     NoMember,
 }
 
-/// An order on its way to the leader.
+/// A command that is sent to the leader.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
-    /// Tells its answer from others.
+    /// Matches the reply to this request.
     pub token: u64,
-    /// What to do.
     pub order: ClusterOrder,
-    /// How long the asker still waits, in milliseconds. Not said by older versions.
+    /// The requester's remaining timeout in milliseconds. Older releases omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
 }
 
-/// An order that waits for its turn.
+/// A request that waits to be executed.
 #[derive(Debug)]
 pub struct Waiting {
-    /// The node that asked.
+    /// The requesting node.
     pub from: NodeId,
-    /// For what.
     pub asked: Asked,
-    /// Its asker waits no longer then, and has told its operator so.
+    /// When the requester times out and reports that to its operator.
     pub until: Instant,
 }
 
-/// The answer on its way back.
+/// The leader's reply to a request.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
-    /// Of the order.
+    /// The token of the request.
     pub token: u64,
-    /// What became of it.
     pub answer: Answer,
 }
 
@@ -100,7 +99,6 @@ impl Asked {
 }
 
 impl Message {
-    /// As it goes to another node.
     pub fn encode(&self) -> Vec<u8> {
         let (tag, text) = match self {
             Self::Ask(asked) => (ASK, serde_json::to_vec(asked)),
@@ -112,7 +110,7 @@ impl Message {
         octets
     }
 
-    /// As it came; `None` for what is none of these.
+    /// Decodes a message. Returns `None` if it is malformed or of another type.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (tag, text) = octets.split_first()?;
         match *tag {
@@ -124,14 +122,14 @@ impl Message {
     }
 }
 
-/// The orders that wait: ours for their answers, others' to be carried out.
+/// This node's requests that await the leader's reply, and the queue of other nodes' requests.
 #[derive(Debug)]
 pub struct LeaderOrders {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
     asked: mpsc::Sender<Waiting>,
     inbox: Mutex<Option<mpsc::Receiver<Waiting>>>,
-    /// Who said last that this node is no member, and when.
+    /// The sender and the time of the last notice that this node is not a member.
     no_member: Mutex<Option<(NodeId, Instant)>>,
 }
 
@@ -149,7 +147,8 @@ impl Default for LeaderOrders {
 }
 
 impl LeaderOrders {
-    /// What came from another node. `false`: dropped, too many wait.
+    /// Handles a message from another node. Returns `false` if a request was dropped because the queue is
+    /// full.
     pub fn take(&self, from: NodeId, message: Message) -> bool {
         match message {
             Message::Ask(asked) => {
@@ -158,7 +157,7 @@ impl LeaderOrders {
             }
             Message::Answered(Answered { token, answer }) => {
                 if let Some(waiter) = self.waiting().remove(&token) {
-                    // Who gave up needs no answer.
+                    // The requester may have timed out.
                     let _ = waiter.send(answer);
                 }
             }
@@ -169,23 +168,23 @@ impl LeaderOrders {
         true
     }
 
-    /// The orders of others, for the one who carries them out; `None` when taken already.
+    /// Takes the receiver of other nodes' requests. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<Waiting>> {
         self.inbox.lock().expect("held for a take").take()
     }
 
-    /// A number for an order, and where its answer comes in.
+    /// Registers a request, and returns its token and the channel for its reply.
     pub fn expect(&self) -> (u64, oneshot::Receiver<Answer>) {
         let token = self.next.fetch_add(1, Relaxed);
         let (waiter, answer) = oneshot::channel();
         let mut waiting = self.waiting();
-        // Whoever gave up is here still.
+        // Remove the requests that have timed out.
         waiting.retain(|_, waiter| !waiter.is_closed());
         waiting.insert(token, waiter);
         (token, answer)
     }
 
-    /// Who lately said that this node is no member.
+    /// Returns the node that recently reported that this node is not a member.
     pub fn no_member_says(&self) -> Option<NodeId> {
         let said = *self.no_member.lock().expect("held for an assignment");
         said.filter(|(_, at)| at.elapsed() < WORD).map(|(node, _)| node)

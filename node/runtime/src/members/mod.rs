@@ -59,36 +59,37 @@ use crate::io::{Entrance, clock};
 use crate::peers::{Frame, PeersHandle};
 use crate::traffic::Reports;
 
-/// Log entries that a member may lack and still count as caught up: what comes in between two of its reports.
+/// How many log entries a member may lag and still be considered caught up. This allows for the entries
+/// between two of its reports.
 const BEHIND_MAX: u64 = 10_000;
 
-/// What everybody may know of the members.
+/// This node's view of the cluster's members, readable from any thread.
 #[derive(Debug)]
 pub struct Members {
     pub(crate) peers: PeersHandle,
     pub(crate) witnesses: ArcSwap<BTreeSet<NodeId>>,
     pub(crate) heard: Arc<Heard>,
-    /// The Raft group as last decided; the configuration may say otherwise.
+    /// The committed Raft membership. The configuration file may differ.
     pub(crate) group: ArcSwap<replica::Members>,
     pub(crate) alive: ArcSwap<BTreeSet<NodeId>>,
-    /// The last log entry that each has applied, as it last said.
+    /// The last applied log index that each member has reported.
     pub(crate) applied: ArcSwap<BTreeMap<NodeId, u64>>,
-    /// Milliseconds of CLOCK_BOOTTIME until which this node is known to be no stale owner.
+    /// The end of this node's ownership lease, in milliseconds of CLOCK_BOOTTIME.
     pub(crate) fresh_until_ms: AtomicU64,
     pub(crate) lonely: AtomicBool,
-    /// How long this node may forward without following the group.
+    /// How long this node may keep forwarding while it is out of sync with the leader.
     pub(crate) isolation_limit: Duration,
     /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's thread hangs.
     pub(crate) forward_until_ms: AtomicU64,
     /// Every node that still forwards has applied this log entry.
     pub(crate) horizon: AtomicU64,
-    /// This node's ways to the LACs and to the core, for the others.
+    /// This node's reachability of the LACs and the core, which it reports to the other members.
     pub(crate) own_ways: ArcSwap<Ways>,
-    /// What those who live say of theirs, this node among them.
+    /// The reachability that each live member reports, including this node.
     pub(crate) ways: ArcSwap<BTreeMap<NodeId, Ways>>,
-    /// How much of their work they can do: groups go to those who can do most.
+    /// Each member's level of service. Groups go to the members with the highest level.
     pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
-    /// Those who live and whose disks are full.
+    /// The live members whose disks are full.
     pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
     /// The health of the living members, including this node.
     pub(crate) health: ArcSwap<BTreeMap<NodeId, Health>>,
@@ -97,19 +98,19 @@ pub struct Members {
     pub(crate) shortest_timeout: ArcSwap<Duration>,
 }
 
-/// The cluster's timers, and the measurements that they follow.
+/// The cluster's timers, and the measurements from which they are derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timing {
-    /// In force.
+    /// The timers currently in use.
     pub timers: Timers,
     /// The longest failure timeout that any member needs.
     pub needed_timeout: Duration,
-    /// From this node to the others.
+    /// The round-trip time from this node to each other member.
     pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
 impl Members {
-    /// Nobody is known to live yet.
+    /// Creates the view, with no member marked alive yet.
     pub fn new(
         peers: PeersHandle,
         witnesses: BTreeSet<NodeId>,
@@ -139,22 +140,24 @@ impl Members {
         }
     }
 
-    /// The connections.
+    /// Returns the connections to the other members.
     pub fn peers(&self) -> &PeersHandle {
         &self.peers
     }
 
-    /// What other nodes pass here goes to these packet threads. Heard once.
+    /// Sets the packet threads that receive what other nodes relay to this one. Only the first call has an
+    /// effect.
     pub fn open(&self, entrance: Entrance) {
         let _ = self.heard.entrance.set(entrance);
     }
 
-    /// What the members have alike, and what not.
+    /// Returns the comparison of the members' configurations.
     pub fn agreements(&self) -> &Agreements {
         &self.heard.agreements
     }
 
-    /// This node has another configuration: who is new in it is dialled, who is gone hung up on, and the others are told.
+    /// Applies a reloaded configuration: connects to new members, disconnects from removed ones, and sends
+    /// the new digests.
     pub fn reconfigure(&self, config: &Config) {
         self.witnesses.store(Arc::new(witnesses(&config.members)));
         self.set_shortest_timeout(config);
@@ -162,7 +165,7 @@ impl Members {
         let agreement = Agreement::of(config);
         self.heard.agreements.reconfigure(agreement);
         self.peers.set_configuration(agreement.encode());
-        // Who does not hear it now hears it with the next Hello.
+        // A member that misses this message gets the digests with the next Hello.
         self.peers.order_all(&agreement.encode());
     }
 
@@ -172,17 +175,18 @@ impl Members {
         self.shortest_timeout.store(Arc::new(timeout.unwrap_or_default()));
     }
 
-    /// The cluster's timers, and the measurements that they follow.
+    /// Returns the cluster's timers, and the measurements from which they are derived.
     pub fn timing(&self) -> Arc<Timing> {
         self.timing.load_full()
     }
 
-    /// What a living member reports about its threads.
+    /// Returns the thread health that a live member reports.
     pub fn health(&self, node: NodeId) -> Health {
         self.health.load().get(&node).copied().unwrap_or_default()
     }
 
-    /// What the best other node that serves subscribers and is not sick can surely do; `None` if there is none.
+    /// Returns the best confirmed reachability among the other nodes that serve subscribers and are not sick,
+    /// or `None` if there is no such node.
     pub fn best_stand_in(&self) -> Option<Extent> {
         let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
         self.heard.stand_ins.best(clock::since_boot(), serves)
@@ -223,7 +227,8 @@ impl Members {
         self.heard.resets_links.load(Relaxed)
     }
 
-    /// To the members of the file, and to those who are in the file no more and still belong to the group: they have to be taken out first.
+    /// Connects to the configured members. Members that were deleted from the configuration stay connected
+    /// until they have left the Raft group.
     fn connect(&self, config: &Config) {
         let group = self.group();
         let peers = self.peers.status().into_iter().map(|peer| peer.member);
@@ -232,7 +237,7 @@ impl Members {
         self.peers.set_members(&all);
     }
 
-    /// Hangs up on those who are neither in the file nor in the group.
+    /// Disconnects from members that are neither in the configuration nor in the Raft group.
     pub fn forget_removed(&self, config: &Config) {
         let group = self.group();
         let is_left = |node| !group.contains(node) && !config.has_member(node);
@@ -241,7 +246,7 @@ impl Members {
         }
     }
 
-    /// Who belongs to the Raft group, as far as it is known here.
+    /// Returns the Raft membership as known to this node.
     pub fn group(&self) -> Arc<replica::Members> {
         self.group.load_full()
     }
@@ -251,44 +256,45 @@ impl Members {
         self.alive.load().contains(&node)
     }
 
-    /// Those who answer, this node among them.
+    /// Returns the live members, including this node.
     pub fn alive(&self) -> BTreeSet<NodeId> {
         BTreeSet::clone(&self.alive.load())
     }
 
-    /// The last log entry that each member which was heard has applied.
+    /// Returns the last applied log index that each member has reported.
     pub fn applied(&self) -> Arc<BTreeMap<NodeId, u64>> {
         self.applied.load_full()
     }
 
-    /// Orders that wait.
+    /// Returns the pending commands for the leader.
     pub fn leader_orders(&self) -> &LeaderOrders {
         &self.heard.leader_orders
     }
 
-    /// Questions about sessions, ours and the other members'.
+    /// Returns the session queries between this node and other members.
     pub fn inquiries(&self) -> &inquiries::Inquiries {
         &self.heard.inquiries
     }
 
-    /// What RADIUS servers ordered of sessions at other nodes.
+    /// Returns the CoA and Disconnect requests that are forwarded between nodes.
     pub fn remote_orders(&self) -> &RemoteOrders {
         &self.heard.remote_orders
     }
 
-    /// What is wrong with the ways between the members, one sentence each.
+    /// Returns a warning for each problem with the network paths between members.
     pub fn way_warnings(&self) -> Vec<crate::api::Condition> {
         self.heard.probe_ways.warnings()
     }
 
-    /// Whether this node, which is `node`, was removed from the group: it has heard of that, or others say so and it hears no leader.
+    /// Returns whether this node (`node`) was removed from the Raft group. Either it has applied the removal,
+    /// or other members report it and this node has no leader.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let group = self.group.load();
         let knows = !group.voters.is_empty() && !group.contains(node);
         knows || (self.is_lonely() && self.heard.leader_orders.no_member_says().is_some())
     }
 
-    /// Until when frames that wait for no commit may be sent.
+    /// Returns the end of this node's lease. Until then, it may send frames that do not wait for a commit.
     pub fn fresh_until(&self) -> Duration {
         Duration::from_millis(self.fresh_until_ms.load(Acquire))
     }
@@ -303,7 +309,8 @@ impl Members {
         &self.exchange().reports
     }
 
-    /// Whether a member was connected since this was last asked, which may know nothing of earlier reports.
+    /// Returns whether a member has connected since the last call. That member may have missed earlier
+    /// counter reports.
     pub fn has_newcomer(&self) -> bool {
         self.heard.newcomer.swap(false, Relaxed)
     }
@@ -313,37 +320,39 @@ impl Members {
         self.lonely.load(Relaxed)
     }
 
-    /// Whether this node forwards nothing: it has not followed the group for too long, or not yet.
+    /// Returns whether this node must not forward, because it has been out of sync with the leader for too
+    /// long or has never been in sync.
     pub fn is_isolated(&self) -> bool {
         clock::since_boot() >= Duration::from_millis(self.forward_until_ms.load(Relaxed))
     }
 
-    /// The last log entry that every node has applied which still forwards.
+    /// Returns the last log index that all nodes which still forward have applied.
     pub fn horizon(&self) -> u64 {
         self.horizon.load(Relaxed)
     }
 
-    /// Whether a member lives and its disk is full: it takes no new calls, and gets no groups.
+    /// Returns whether a live member's disk is full. Such a member accepts no new calls and gets no groups.
     pub fn is_full(&self, node: NodeId) -> bool {
         self.full.load().contains(&node)
     }
 
-    /// What this node knows of its ways: the others are told.
+    /// Sets this node's reachability, which is then reported to the other members.
     pub fn set_ways(&self, ways: Ways) {
         self.own_ways.store(Arc::new(ways));
     }
 
-    /// What a member that lives says of its ways, or this node.
+    /// Returns the reachability of a live member, which may be this node.
     pub fn ways(&self, node: NodeId) -> Ways {
         self.ways.load().get(&node).copied().unwrap_or_default()
     }
 
-    /// What the best of the others who own groups can surely do; `None` if there is none.
+    /// Returns the best confirmed reachability among the other members except witnesses, or `None` if there
+    /// is no such member.
     pub fn best_of_others(&self, me: NodeId) -> Option<Extent> {
         placement::best_reachability(&self.ways.load(), me, &self.witnesses.load())
     }
 
-    /// Whether another has, or has had, a way to the core.
+    /// Returns whether another member has, or has had, a route to the core.
     pub fn others_reach_core(&self, me: NodeId) -> bool {
         placement::others_reach_core(&self.ways.load(), me)
     }
@@ -353,12 +362,12 @@ impl Members {
         &self.heard.trunks
     }
 
-    /// The messages that other crates define.
+    /// Returns the listeners for message types that other crates define.
     pub fn topics(&self) -> &topics::Listeners {
         &self.heard.topics
     }
 
-    /// What the others' hosts take themselves.
+    /// Returns the addresses of the other members' hosts and neighbouring routers.
     pub fn hosts(&self) -> &Hosts {
         &self.heard.hosts
     }
@@ -368,7 +377,8 @@ impl Members {
         self.is_alive(node) && self.may_own(node)
     }
 
-    /// Those of these nodes who can surely do most of their work.
+    /// Returns the nodes among `nodes` with the highest confirmed level of service, preferring those that are
+    /// not sick.
     pub fn fit(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
         without_sick(most_able(nodes, &self.services.load()), &self.health.load())
     }
@@ -384,7 +394,8 @@ impl Members {
         unwilling.chain(sick.map(|(node, _)| node)).copied().collect()
     }
 
-    /// Whether another member is there that could be given groups, now or as soon as it answers.
+    /// Returns whether another connected member could be given groups, now or as soon as it answers
+    /// heartbeats.
     pub fn could_take_over(&self) -> bool {
         self.peers.connected().into_iter().any(|node| self.may_own(node))
     }
@@ -394,37 +405,37 @@ impl Members {
         !self.is_witness(node) && !is_stopping && self.group().voters.contains(&node)
     }
 
-    /// The others are told that this node is being stopped.
+    /// Notifies the other members that this node is stopping.
     pub fn announce_stop(&self) {
-        // Who does not hear it finds out when the node is gone.
+        // A member that misses this message detects the stop when the node is gone.
         self.peers.order_all(&handover::Notice::Stopping.encode());
     }
 
-    /// What other members order to be handed over; to be taken once.
+    /// Takes the receiver for other members' handover requests. Later calls return `None`.
     pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandOver>> {
         let ordered = &self.heard.ordered;
         ordered.lock().expect("nothing panics with it locked").take()
     }
 
-    /// Those who wait to be taken in.
+    /// Returns the pending join requests of other nodes.
     pub fn knocks(&self) -> BTreeMap<NodeId, Knock> {
         self.heard.knocks.waiting(|node| self.heard.boot(node))
     }
 
-    /// Says to all whom it reaches that this node waits to be taken in.
+    /// Sends this node's join request to all connected members.
     pub fn knock(&self) {
         let knock = Knock {
             boot: self.peers.boot(),
             has_lost: false,
         };
-        // Said again soon.
+        // The caller repeats the request, so a lost one does no harm.
         self.peers.order_all(&knock.encode());
     }
 
-    /// Gives a member its turn to be restarted, or says what it has to wait for. To be asked of the leader, of Raft's `term`.
+    /// Grants a member the restart lock. Call this only on the leader, with its Raft `term`.
     ///
     /// # Errors
-    /// What it has to wait for.
+    /// The member must not restart yet. The text explains what it has to wait for.
     pub fn take_turn(&self, node: NodeId, term: u64, now: Duration) -> Result<(), String> {
         let group = self.group();
         let voters = group.voters.iter().map(|voter| self.voter(*voter, node));
@@ -443,7 +454,8 @@ impl Members {
             .any(|voter| !voter.is_witness && !voter.is_stopping && voter.lacks.is_none())
     }
 
-    /// What a member lacks that `other` has: where nobody has a way, nobody is needed for it.
+    /// Describes the voter `node`, including any problem that `other` does not share. A route that both lack
+    /// does not make `other` indispensable.
     fn voter(&self, node: NodeId, other: NodeId) -> Voter {
         let beside = self.ways(other);
         let applied = self.applied();
@@ -470,13 +482,13 @@ impl Members {
         }
     }
 
-    /// Whether a member owns no groups.
+    /// Returns whether a member is a witness, which owns no groups.
     pub fn is_witness(&self, node: NodeId) -> bool {
         self.witnesses.load().contains(&node)
     }
 }
 
-/// Those who own no groups.
+/// Returns the IDs of the members that are configured as witnesses.
 pub fn witnesses(members: &[MemberConfig]) -> BTreeSet<NodeId> {
     let witnesses = members.iter().filter(|member| member.witness);
     witnesses.map(|member| member.id).collect()

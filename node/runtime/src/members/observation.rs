@@ -1,4 +1,4 @@
-//! What the ride-through decision needs to know about the members.
+//! Collects the cluster state for the ride-through decision.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use super::Members;
 use crate::lns::ride_through::decision::Observation;
 
 impl Members {
-    /// The part of an observation that concerns the cluster. It does not wait for the table's thread.
+    /// Returns an observation with only the cluster's fields set. It does not wait for the table's thread.
     pub fn observe(&self, me: NodeId) -> Observation {
         let (group, connected) = (self.group(), self.peers.connected());
-        // A connected node that had a quorum would show as a better member. A witness would not.
+        // A connected node with a quorum would appear in `best_other`, unless it is a witness.
         let is_unknown =
             |node: &&NodeId| **node != me && (!connected.contains(node) || self.is_witness(**node));
         Observation {

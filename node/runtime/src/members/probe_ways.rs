@@ -1,5 +1,6 @@
-//! Tracks whether each member's probes arrive over UDP, TCP or both. Every probe is sent both ways. If only the
-//! datagrams are missing, the network drops UDP, and the cluster relies on TCP, which stalls after a packet loss.
+//! Warns when a member's heartbeats arrive over TCP but not over UDP. Every heartbeat is sent over both. If
+//! only the datagrams are missing, the network drops UDP, and the cluster relies on TCP, which stalls after a
+//! packet loss.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -11,24 +12,24 @@ use crate::api::{Condition, ConditionCode};
 
 const LOG_TARGET: &str = "holdfast::members::probe_ways";
 
-/// So long without a datagram, while the stream brings probes, is no accident.
+/// UDP is considered blocked when heartbeats have arrived only over TCP for this long.
 const MISSED: Duration = Duration::from_secs(3);
 
-/// See the module. Times are those since boot.
+/// When each member's heartbeats last arrived over UDP and over TCP, as time since boot.
 #[derive(Debug, Default)]
 pub struct ProbeWays(Mutex<BTreeMap<NodeId, Ways>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Ways {
-    /// The last datagram; at first the first probe on the stream.
+    /// The time of the last UDP heartbeat. It starts at the first TCP heartbeat.
     datagram: Duration,
     stream: Duration,
-    /// It has been said that there are none.
+    /// Whether the warning about missing UDP is active.
     is_missed: bool,
 }
 
 impl ProbeWays {
-    /// A probe came as a datagram.
+    /// Records a heartbeat that arrived over UDP.
     pub fn by_datagram(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
         let Some(ways) = members.get_mut(&from) else {
@@ -40,7 +41,7 @@ impl ProbeWays {
         }
     }
 
-    /// A probe came on the stream.
+    /// Records a heartbeat that arrived over TCP.
     pub fn by_stream(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
         let ways = members.entry(from).or_insert(Ways {
@@ -48,7 +49,7 @@ impl ProbeWays {
             stream: now,
             is_missed: false,
         });
-        // Who was away altogether begins anew.
+        // Restart the timeout if TCP heartbeats were missing too.
         if now > ways.stream + MISSED {
             ways.datagram = now;
         }
@@ -59,7 +60,7 @@ impl ProbeWays {
         }
     }
 
-    /// What is to be said of members whose datagrams are missed, one sentence each.
+    /// Returns a warning for each member whose UDP heartbeats are missing.
     pub fn warnings(&self) -> Vec<Condition> {
         let members = self.lock();
         let missed = members.iter().filter(|(_, ways)| ways.is_missed);
@@ -97,7 +98,7 @@ mod tests {
         assert!(ways.warnings()[0].text.contains("node 2"));
         ways.by_datagram(at(7), node);
         assert!(ways.warnings().is_empty());
-        // It was away altogether.
+        // An outage of both transports causes no warning.
         ways.by_stream(at(60), node);
         assert!(ways.warnings().is_empty());
     }

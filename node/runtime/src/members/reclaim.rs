@@ -13,7 +13,8 @@ use holdfast_cluster::liveness::Health;
 use self::hold_down::Comeback;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Short, so that a new cluster has its shares before the first LACs connect.
+/// How often to check whether all groups have an owner. It is short, so that a new cluster is balanced before
+/// the first LACs connect.
 const DISTRIBUTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REJOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Failures are expected for this long after a restart, because routes to the LACs and the core may still be missing.
@@ -168,7 +169,8 @@ impl Reclaim {
 }
 
 impl NodeState {
-    /// An unfit node returns by the same rules as a sick one, including the back-off after a relapse.
+    /// Maps fitness to health, so that an unfit node fails back by the same rules as a sick one, including
+    /// the backoff.
     fn overall_health(self) -> Health {
         self.health.max(match () {
             () if self.is_unfit => Health::Stalling,

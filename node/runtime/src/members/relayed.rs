@@ -7,7 +7,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use crate::io::Inbound;
 use crate::peers::Relay;
 
-/// The tunnel that a packet is for; `None` for an SCCRQ.
+/// Returns the tunnel that a packet is for, or `None` for an SCCRQ.
 pub fn tunnel_of(packet: &Inbound) -> Option<TunnelId> {
     match packet {
         Inbound::Control { tunnel, .. } => TunnelId::new(*tunnel),
@@ -19,14 +19,14 @@ pub fn tunnel_of(packet: &Inbound) -> Option<TunnelId> {
     }
 }
 
-/// An operator's order to end a session, or a tunnel with all of its sessions, as it goes to the owner: both ids, two octets each,
-/// 0 for all sessions.
+/// Encodes an operator's command to end a session or a whole tunnel: the tunnel ID and the session ID, two
+/// octets each. Session ID 0 means the whole tunnel.
 pub fn disconnect_order(tunnel: TunnelId, session: Option<SessionId>) -> Vec<u8> {
     let session = session.map_or(0, SessionId::get);
     [tunnel.get().to_be_bytes(), session.to_be_bytes()].concat()
 }
 
-/// The order as it came; `None` if it makes no sense.
+/// Decodes a disconnect command. Returns `None` if it is malformed.
 pub fn disconnect_from(order: &[u8]) -> Option<Inbound> {
     let [a, b, c, d] = *order else { return None };
     Some(Inbound::Disconnect {
@@ -35,7 +35,7 @@ pub fn disconnect_from(order: &[u8]) -> Option<Inbound> {
     })
 }
 
-/// As it came from another node; `None` if it makes no sense.
+/// Converts a packet that another node relayed. Returns `None` if an ID or the epoch is out of range.
 pub fn from_relay(relay: Relay) -> Option<Inbound> {
     let tunnel = u16::try_from(relay.tunnel).ok()?;
     let message = match relay.session {

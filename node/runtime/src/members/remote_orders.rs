@@ -1,8 +1,8 @@
-//! Commands for a session that another node owns: a change from a RADIUS server, a disconnect, or a probe.
+//! Commands for a session that another node owns: a CoA change, a disconnect, or an LCP echo check.
 //!
-//! The owner does not acknowledge a command. The sender sees in its own copy of the table whether the command is done,
-//! and repeats it until then, to the new owner if the group has moved. Commands are idempotent. Each is a tag followed
-//! by JSON, and a node ignores unknown tags.
+//! The owner does not acknowledge a command. The sender sees in its own copy of the table whether the command
+//! is done, and repeats it until then, to the new owner if the group has moved. Commands are idempotent. Each
+//! is a tag followed by JSON, and a node ignores unknown tags.
 
 use std::sync::Mutex;
 
@@ -14,46 +14,46 @@ use tokio::sync::mpsc;
 use crate::lns::change::Change;
 use crate::lns::ending;
 
-/// Of other nodes, that wait to be carried out. More are dropped and counted; they come again.
+/// Maximum queued commands from other nodes. Further commands are dropped and counted, and their senders
+/// repeat them.
 const ORDERS_MAX: usize = 256;
 
 const TAG: u8 = 0xd2;
 
-/// See the module.
+/// A command to a session's owner to change, end or check the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoteOrder {
     tunnel: u16,
     session: u16,
-    /// Of the session that is meant: its ids may be another's by now.
+    /// Identifies the session, because its tunnel and session IDs may have been reused.
     pub acct_session_id: String,
-    /// What it is to be held to from now on.
+    /// The session's new rate limits, filters or timeouts.
     #[serde(default, skip_serializing_if = "Change::is_empty")]
     pub change: Change,
-    /// Whether it is to be ended.
+    /// Whether to end the session.
     #[serde(default)]
     pub end: bool,
-    /// Whether it is to be ended unless its subscriber gives a sign of life.
+    /// Whether to end the session unless its subscriber answers an LCP echo.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub probe: bool,
 }
 
-/// A subscriber who was asked for a sign of life has given one. Who does not know this message passes it over.
+/// Reports that a subscriber has answered an echo check. Releases that do not support the message ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StillThere(pub SessionIds);
 
-/// The first octet; both ids follow.
+/// The message's type octet, which the tunnel ID and the session ID follow.
 const STILL_THERE: u8 = 0xd3;
 
 impl StillThere {
-    /// As it is sent.
     pub fn encode(self) -> Vec<u8> {
         let (tunnel, session) = self.0;
         let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
         vec![STILL_THERE, a, b, c, d]
     }
 
-    /// As it came; `None` if it is something else.
+    /// Decodes the message. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let [STILL_THERE, a, b, c, d] = *octets else {
             return None;
@@ -64,7 +64,7 @@ impl StillThere {
 }
 
 impl RemoteOrder {
-    /// For a session with this row.
+    /// Creates a command that changes or ends the session with this row.
     pub fn new((tunnel, session): SessionIds, row: &SessionRow, change: Change, end: bool) -> Self {
         Self {
             tunnel: tunnel.get(),
@@ -76,7 +76,7 @@ impl RemoteOrder {
         }
     }
 
-    /// To ask the subscriber of a session with this row for a sign of life.
+    /// Creates a command that checks the session's subscriber with an LCP echo.
     pub fn probe(ids: SessionIds, row: &SessionRow) -> Self {
         Self {
             probe: true,
@@ -84,12 +84,13 @@ impl RemoteOrder {
         }
     }
 
-    /// Of which session; `None` if there can be none.
+    /// Returns the session's IDs, or `None` if they are invalid.
     pub fn ids(&self) -> Option<SessionIds> {
         TunnelId::new(self.tunnel).zip(SessionId::new(self.session))
     }
 
-    /// Whether it is done, or cannot be any more, by the row of the session that is meant; `None`: not yet.
+    /// Derives the command's result from the session's current row. Returns `None` while the command is
+    /// pending.
     pub fn outcome(&self, row: Option<&SessionRow>) -> Option<Outcome> {
         let Some(row) = row else {
             return Some(match self.end || self.probe {
@@ -98,7 +99,8 @@ impl RemoteOrder {
             });
         };
         match self.end || self.probe {
-            // Whoever owns it from here on ends it. Having left open is not enough: the link could be negotiated anew.
+            // Once the row has a cause, any owner ends the session. Leaving the open state is not enough,
+            // because the link could be renegotiated.
             true => ending::cause(row).is_some().then_some(Outcome::Done),
             // A new timeout can end the session at once.
             false if (row.is_open() || ending::cause(row).is_some()) && self.change.is_in(row) => {
@@ -108,32 +110,32 @@ impl RemoteOrder {
         }
     }
 
-    /// As it goes to another node.
     pub fn encode(&self) -> Vec<u8> {
         let mut octets = vec![TAG];
         octets.extend(serde_json::to_vec(self).expect("numbers and texts can be written as JSON"));
         octets
     }
 
-    /// As it came; `None` for what is none, or of a newer version.
+    /// Decodes a command. Returns `None` for other messages, and for commands with unknown fields from a
+    /// newer release.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (tag, text) = octets.split_first()?;
         serde_json::from_slice(text).ok().filter(|_| *tag == TAG)
     }
 }
 
-/// What became of it.
+/// The result of a [`RemoteOrder`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The table has it.
+    /// The session table shows the command's effect.
     Done,
     /// The session has ended meanwhile.
     Gone,
-    /// The session has followed so many newer orders that it cannot know whether it has followed this one.
+    /// So many newer commands have been applied that the row no longer shows whether this one was.
     Outdated,
 }
 
-/// Those of other nodes that wait.
+/// The queue of commands from other nodes.
 #[derive(Debug)]
 pub struct RemoteOrders {
     sender: mpsc::Sender<RemoteOrder>,
@@ -151,12 +153,12 @@ impl Default for RemoteOrders {
 }
 
 impl RemoteOrders {
-    /// `false`: dropped, too many wait.
+    /// Queues a command. Returns `false` if it was dropped because the queue is full.
     pub fn take(&self, act: RemoteOrder) -> bool {
         self.sender.try_send(act).is_ok()
     }
 
-    /// For the one who carries them out; `None` when taken already.
+    /// Takes the queue's receiver. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteOrder>> {
         self.inbox.lock().expect("held for a take").take()
     }
@@ -218,7 +220,7 @@ mod tests {
         assert_eq!(crate::members::handover::Notice::decode(&there), None);
         assert_eq!(RemoteOrder::decode(&[]), None);
         assert_eq!(RemoteOrder::decode(&[1, 2, 0, 0]), None, "the end of a session");
-        // Half of what a newer version wants is not what it wants.
+        // A command from a newer release must not be executed partially.
         let newer =
             b"\xd2{\"tunnel\":258,\"session\":5,\"acct_session_id\":\"a\",\"end\":true,\"quietly\":true}";
         assert_eq!(RemoteOrder::decode(newer), None);

@@ -25,7 +25,7 @@ const KEYS_NAMED: usize = 3;
 pub struct Settings(BTreeMap<String, BTreeMap<String, u64>>);
 
 impl Settings {
-    /// Takes time in proportion to the size of the configuration.
+    /// Computes the digests, in time proportional to the size of the configuration.
     pub fn of(config: &Config) -> Self {
         let mut contexts = BTreeMap::new();
         config.visit_shared(&mut |section, key, value| {
@@ -48,7 +48,7 @@ impl Settings {
         settings
     }
 
-    /// One text for each section that differs, such as `[ppp] (dns, mtu)`.
+    /// Returns one description for each section that differs, such as `[ppp] (dns, mtu)`.
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let of_section = |(section, own): (&String, &BTreeMap<String, u64>)| {
             let theirs = other.0.get(section)?;
@@ -88,7 +88,7 @@ impl Listener for Agreements {
 }
 
 impl Members {
-    /// Compares the other members with these settings from now on, and sends them to those members.
+    /// Stores this node's digests for the comparison, and sends them to the other members.
     pub fn share_settings(&self, settings: &Settings) {
         self.agreements().set_own_settings(settings.clone());
         let message = serde_json::to_vec(settings).expect("all keys are strings");

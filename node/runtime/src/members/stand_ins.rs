@@ -1,7 +1,7 @@
-//! The members that could serve in this node's place, according to their latest probes.
+//! Tracks the members that could take over from this node, according to their latest heartbeats.
 //!
-//! The peers thread records these members, so the list stays current while the table thread, and with it the failure
-//! detector, hangs.
+//! The peers thread records these members, so the list stays current even if the table thread, which runs the
+//! failure detector, hangs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,15 +11,15 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Report;
 use holdfast_cluster::ways::Extent;
 
-/// A report counts for this long, which covers the election of a new leader.
+/// How long a report is valid. It covers the election of a new leader.
 const LIFE: Duration = Duration::from_secs(3);
 
-/// See the module.
+/// The latest health report of each member, with its time of arrival.
 #[derive(Debug, Default)]
 pub struct StandIns(Mutex<BTreeMap<NodeId, (Duration, Report)>>);
 
 impl StandIns {
-    /// A probe or an acknowledgement has arrived.
+    /// Records the report in a heartbeat or its acknowledgement.
     pub fn note(&self, now: Duration, from: NodeId, octets: &[u8]) {
         if let Some(report) = Report::of_probe(octets) {
             self.0
@@ -36,7 +36,7 @@ impl StandIns {
         fit.map(|(_, report)| report.extent).max()
     }
 
-    /// The current reports.
+    /// Returns the unexpired reports.
     pub fn reports(&self, now: Duration) -> Vec<(NodeId, Report)> {
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reports.retain(|_, (at, _)| now < *at + LIFE);

@@ -1,22 +1,24 @@
-//! Messages between members that the crates above this one define. They are opaque here.
+//! Dispatches messages from other members to listeners by topic. The listeners define the payloads, which are
+//! opaque here.
 
 use std::sync::{Arc, OnceLock};
 
 use holdfast_cluster::NodeId;
 
-/// A topic's tag is repeated this often, because an order of four bytes ends a session.
+/// Length of a topic's tag, which repeats one byte. It must exceed four, because any four-byte message is a
+/// disconnect command.
 const TAG_BYTES: usize = 5;
 
 /// What a message is about. A member of an older release ignores the topics that it does not know.
 #[derive(Clone, Copy, Debug)]
 pub enum Topic {
-    /// The measurement of lines.
+    /// Line quality measurements.
     Quality,
     /// The members' problems, and requests that one member passes to another.
     Management,
     /// The keys that sign console logins and graph links.
     Keyring,
-    /// What a member lacks for its work.
+    /// Fitness reports, which list a member's deficiencies.
     Fitness,
     /// The digests of a member's configuration keys.
     Settings,
@@ -24,22 +26,22 @@ pub enum Topic {
     Records,
     /// The traffic of aggregates.
     Aggregates,
-    /// When a member last heard sessions that were cleared during an outage.
+    /// When a member last received packets of sessions that were cleared during an outage.
     LastHeard,
     /// The end of the hold-down after a recovery.
     HoldDown,
-    /// The notes of frozen members, and the replies to them.
+    /// The reports of frozen members, and the replies to them.
     Frozen,
     /// The traffic counters of sessions, by node and incarnation.
     Counters,
 }
 
-/// Takes the messages of a topic. It is called on the peers thread, and must not wait.
+/// Receives the messages of a topic. It is called on the peers thread, and must not block.
 pub trait Listener: std::fmt::Debug + Send + Sync {
     fn on_message(&self, from: NodeId, message: &[u8]);
 }
 
-/// Messages that arrive before their topic has a listener are dropped.
+/// The listener of each topic. Messages that arrive before their topic has a listener are dropped.
 #[derive(Debug, Default)]
 pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
 
@@ -58,7 +60,7 @@ impl Topic {
         Self::Counters,
     ];
 
-    /// The order that carries a message.
+    /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
     pub fn encode(self, message: &[u8]) -> Vec<u8> {
         [&self.tag(), message].concat()
     }
@@ -81,12 +83,12 @@ impl Topic {
 }
 
 impl Listeners {
-    /// Only the first listener of a topic counts.
+    /// Registers the listener of a topic. Later registrations are ignored.
     pub fn listen(&self, topic: Topic, listener: Arc<dyn Listener>) {
         let _ = self.0[topic as usize].set(listener);
     }
 
-    /// Returns `false` if the order is something else.
+    /// Passes a message to its topic's listener. Returns `false` if it has no known topic tag.
     pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
         let Some(topic) = Topic::ALL
             .into_iter()

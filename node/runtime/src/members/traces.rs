@@ -1,5 +1,5 @@
-//! Extends a trace to all members. The node that an operator has asked repeatedly tells the other members what to
-//! trace, and they send back the trace lines.
+//! Extends a subscriber trace to all members. The node on which the operator started the trace repeatedly
+//! sends the request to the other members, and they send back their trace events.
 
 use holdfast_cluster::NodeId;
 use prost::Message;
@@ -10,22 +10,22 @@ const TRACE: u8 = 0xd9;
 const TRACED: u8 = 0xda;
 const PACKETS: u8 = 0xdb;
 
-/// Asks for the lines about somebody.
+/// Encodes a request to trace the subscribers that match `who`.
 pub fn encode_trace(number: u64, who: &str) -> Vec<u8> {
     [&[TRACE], &number.to_be_bytes()[..], who.as_bytes()].concat()
 }
 
-/// Asks for the packets of whoever the trace of this number is about, too; older members pass it over.
+/// Encodes a request to include packets in the trace `number`. Older releases ignore it.
 pub fn encode_packets(number: u64) -> Vec<u8> {
     [&[PACKETS], &number.to_be_bytes()[..]].concat()
 }
 
-/// One of them.
+/// Encodes one event of the trace `number`.
 pub fn encode_line(number: u64, line: &TraceEvent) -> Vec<u8> {
     [&[TRACED], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
 }
 
-/// Takes either in; `false`: it is something else.
+/// Handles a trace request or event. Returns `false` for other messages.
 pub fn take(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
     let [kind @ (TRACE | TRACED | PACKETS), rest @ ..] = octets else {
         return false;

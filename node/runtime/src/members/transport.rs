@@ -7,12 +7,12 @@ use holdfast_cluster::replica::Transport;
 
 use crate::peers::{Frame, PeersHandle};
 
-/// Raft's messages to other members.
+/// The Raft transport over the peer connections.
 #[derive(Clone, Debug, Default)]
 pub struct PeersTransport(Arc<OnceLock<PeersHandle>>);
 
 impl PeersTransport {
-    /// By these connections from now on; what was sent before is lost.
+    /// Sets the connections to use. Messages sent before this call are dropped.
     pub fn connect(&self, peers: PeersHandle) {
         self.0.get_or_init(|| peers);
     }
@@ -21,7 +21,7 @@ impl PeersTransport {
 impl Transport for PeersTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         if let Some(peers) = self.0.get() {
-            // Raft sends again what is lost.
+            // Raft retransmits lost messages.
             let _ = peers.send(to, Frame::Raft(message));
         }
     }

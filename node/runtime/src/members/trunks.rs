@@ -1,5 +1,5 @@
-//! What members tell each other for Ethernet pseudowires, outside the log: which trunks they can use, and which hosts are
-//! behind the pseudowires that they own.
+//! Reports that members exchange for Ethernet pseudowires, outside the Raft log: which trunks they can use,
+//! and which MAC addresses are behind the pseudowires that they own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,21 +33,21 @@ impl TrunkFaults {
 
 const TAG: u8 = 0xe2;
 
-/// A report is cut after about this many bytes of addresses, so that it does not hold up Raft.
+/// A report is split after about this many bytes of addresses, so that it does not delay Raft.
 const REPORT_BYTES: usize = 16 * 1024;
 
-/// What the other members have reported.
+/// The trunk faults and MAC addresses that the other members have reported.
 #[derive(Debug, Default)]
 pub struct TrunkReports(Mutex<Heard>);
 
 #[derive(Debug, Default)]
 struct Heard {
     faults: BTreeMap<NodeId, TrunkFaults>,
-    /// By pseudowire, until they are taken.
+    /// The MAC addresses behind each pseudowire, until `take_hosts` removes them.
     hosts: BTreeMap<String, Vec<Mac>>,
 }
 
-/// The orders that report this node's trunks, and these hosts by pseudowire.
+/// Encodes this node's trunk faults and the MAC addresses behind each pseudowire, in one or more messages.
 pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u8>> {
     let trunk = |(name, faults): (&std::sync::Arc<str>, &BTreeMap<u16, String>)| Trunk {
         name: name.to_string(),
@@ -80,7 +80,7 @@ pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u
 }
 
 impl TrunkReports {
-    /// Returns `false` if the order is something else.
+    /// Stores a member's report. Returns `false` for other messages.
     pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
         let Some(Ok(report)) = order.strip_prefix(&[TAG]).map(TrunkReport::decode) else {
             return false;
@@ -101,7 +101,7 @@ impl TrunkReports {
         true
     }
 
-    /// The trunks of each member that has reported them.
+    /// Returns the trunk faults of each member that has sent a report.
     pub fn faults(&self) -> BTreeMap<NodeId, TrunkFaults> {
         self.lock().faults.clone()
     }

@@ -1,34 +1,35 @@
 //! Lets only one member restart at a time, so that no session is lost when all members are upgraded at once.
 //!
-//! The leader grants the turn, and takes it back when that member has returned as a new process and has caught up. A
-//! newly elected leader may not know which member has the turn, so it waits until that member has had time to announce
-//! that it is stopping.
+//! The leader grants the restart lock, and releases it when the holder has returned as a new process and has
+//! caught up. A newly elected leader may have no record of the holder, so it waits until the holder has had
+//! time to announce that it is stopping.
 //!
-//! A member that resets its links to attach the XDP program takes the same turn. Its process stays the same, so it
-//! renews the turn for as long as it needs it. The turn ends [`UNUSED`] after the last renewal, or [`RESTART`] after it
-//! if the member's link has not recovered.
+//! A member that resets its links to attach the XDP program takes the same lock. Its process stays the same,
+//! so it renews the lock for as long as it needs it. The lock expires [`UNUSED`] after the last renewal, or
+//! [`RESTART`] after it if the member's link has not recovered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-/// How long a new leader gives no turn.
+/// How long a new leader waits before it grants the lock.
 const SETTLE: Duration = Duration::from_secs(2);
-/// A member that was stopped is waited for so long. One that is being repaired takes longer, and is only counted as missing.
+/// How long to wait for a stopped member to return. After that, for example during a repair, it is treated
+/// like any missing member.
 const RESTART: Duration = Duration::from_secs(180);
-/// Who was given the turn and has not begun to stop by then does not want it any more.
+/// The lock expires if its holder has not begun to stop within this time.
 const UNUSED: Duration = Duration::from_secs(15);
 
 /// A member with a vote, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub node: NodeId,
-    /// The process that was last connected.
+    /// The boot ID of the member's most recently connected process.
     pub boot: Option<u64>,
     pub is_witness: bool,
     pub is_stopping: bool,
-    /// What keeps it from standing in for another.
+    /// Why the member cannot take over from another, if it cannot.
     pub lacks: Option<&'static str>,
 }
 
@@ -39,18 +40,18 @@ struct Given {
     at: Duration,
 }
 
-/// The turn, as its leader knows it.
+/// The leader's state of the cluster-wide restart lock.
 #[derive(Debug, Default)]
 pub struct Turns {
-    /// Raft's term, and since when it is known here.
+    /// The Raft term, and when it was first seen here.
     term: Option<(u64, Duration)>,
     given: Option<Given>,
-    /// Members that are being stopped, or have been and are not back, and since when that is known here.
+    /// The members that are stopping or have not returned yet, and when each was first seen stopping.
     stopped: BTreeMap<NodeId, Duration>,
 }
 
 impl Turns {
-    /// Gives the turn to `node`, or says what it has to wait for.
+    /// Grants the lock to `node`, or returns the reason why it must wait.
     pub fn handle_wish(
         &mut self,
         node: NodeId,
@@ -105,10 +106,10 @@ impl Turns {
         }
     }
 
-    /// Who has come back needs the turn no longer, nor who has not used it.
+    /// Releases the lock if its holder has returned or has not used it in time.
     fn take_back(&mut self, voters: &[Voter], now: Duration) {
         self.given.take_if(|given| {
-            // One that was removed meanwhile is not waited for.
+            // Do not wait for a holder that has been removed from the cluster.
             voters
                 .iter()
                 .find(|voter| voter.node == given.node)
@@ -122,10 +123,11 @@ impl Turns {
     }
 }
 
-/// Whether the others can do without `node`: a majority of all, one of them a node that serves.
+/// Checks that the cluster can operate without `node`: the other healthy voters must form a quorum and
+/// include a serving node.
 fn can_go(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     let Some(own) = voters.iter().find(|voter| voter.node == node) else {
-        // It has no vote, and so serves nobody.
+        // A node that is not a voter serves no subscribers.
         return Ok(());
     };
     let others = || voters.iter().filter(|voter| voter.node != node);
@@ -169,7 +171,7 @@ mod tests {
         (1..=count).map(voter).collect()
     }
 
-    /// A leader that has led for long.
+    /// Returns the lock of a leader that was elected long ago.
     fn turns() -> Turns {
         Turns {
             term: Some((7, Duration::ZERO)),

@@ -1,4 +1,5 @@
-//! What tunnels and sessions need to know about the cluster. The simulation has its own implementation.
+//! The interface through which tunnels and sessions read cluster state and send to other members. The
+//! simulation has its own implementation.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -10,12 +11,13 @@ use super::Members;
 use crate::peers::Frame;
 use crate::traffic::Totals;
 
-/// The other members, as this node sees them. No method waits.
+/// The other members, as this node sees them. No method blocks.
 pub trait ClusterView: Debug + Send + Sync {
-    /// Whether a member answers.
+    /// Returns whether a member responds to heartbeats.
     fn is_alive(&self, node: NodeId) -> bool;
 
-    /// The end of this node's lease: until then it may send frames that wait for no commit.
+    /// Returns the end of this node's lease. Until then the node may send frames that do not depend on a
+    /// commit.
     fn fresh_until(&self) -> Duration;
 
     /// The cluster's timers.
@@ -24,10 +26,10 @@ pub trait ClusterView: Debug + Send + Sync {
     /// Whether a member has reported this log entry as applied. `NONE` stands for all members.
     fn has_applied(&self, node: NodeId, index: u64) -> bool;
 
-    /// The last log entry that every node has applied that still forwards.
+    /// Returns the last log entry that all forwarding nodes have applied.
     fn horizon(&self) -> u64;
 
-    /// How long a node may forward without following the leader.
+    /// Returns how long a node may forward while it is out of sync with the leader.
     fn isolation_limit(&self) -> Duration;
 
     /// The addresses of the other members.
@@ -44,7 +46,7 @@ pub trait ClusterView: Debug + Send + Sync {
     /// Queues a frame for a member. Returns `false` if it was dropped.
     fn send(&self, to: NodeId, frame: Frame) -> bool;
 
-    /// Queues an order for all connected members.
+    /// Queues a `Frame::Order` for all connected members.
     fn order_all(&self, order: &[u8]);
 }
 

@@ -17,7 +17,7 @@ pub struct Image {
     pub sessions: Vec<Arc<SessionRow>>,
     /// The extension lists of these rows.
     pub extensions: ExtensionLists,
-    /// The life (a fencing token) under which the table now accepts changes.
+    /// The generation (a fencing token) under which the table now accepts changes.
     pub life: Life,
     /// Session IDs in hold-down, each with the table time of its release.
     pub resting: Vec<(SessionId, u64)>,
@@ -26,10 +26,11 @@ pub struct Image {
 }
 
 impl Image {
-    /// Reads the image of a tunnel. `None` if the table does not have the tunnel.
+    /// Copies a tunnel's state from the table. Returns `None` if the table does not have the tunnel.
     pub fn of(table: &Table, tunnel: TunnelId) -> Option<Self> {
         let found = table.tunnel(tunnel)?;
-        // These cache misses overlap, and those of the clones would not.
+        // Prefetch the reference counts: these cache misses overlap, whereas those of the clones below would
+        // not.
         found
             .sessions()
             .for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));

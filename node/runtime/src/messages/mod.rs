@@ -1,8 +1,8 @@
 //! The messages that a node's threads send to the engines of its shards.
 //!
 //! ```text
-//!   table thread --verdicts, rows--> ShardInput --> shard --TunnelOrder, SessionOrder--> tunnels, sessions
-//!   operator, RADIUS client --commands, answers--^
+//!   table thread --results, rows--> ShardInput --> shard --commands--> tunnels, sessions
+//!   operator, RADIUS client --commands, replies--^
 //! ```
 //!
 //! Requests to the table thread are in [`crate::table::handle`], and messages from the packet threads are in

@@ -1,4 +1,4 @@
-//! Commands (orders) for the engine of a tunnel or a session.
+//! Commands and notifications for the engine of a tunnel or a session.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ pub enum TunnelOrder {
 }
 
 impl TunnelOrder {
-    /// The order with which an operator closes a tunnel.
+    /// Returns the command with which an operator closes a tunnel.
     pub fn administrative_end() -> Self {
         Self::Close(
             ResultCode::new(stop_result::GENERAL_REQUEST),
@@ -94,7 +94,7 @@ pub enum SessionOrder {
     Change(Box<Change>),
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
     EarlierStop {
-        /// The number of the login that has asked.
+        /// Identifies the login attempt that sent the query.
         login: u64,
         /// `true` if the Stop is not confirmed yet.
         is_pending: bool,
@@ -121,7 +121,7 @@ pub struct Onwards {
 }
 
 impl SessionOrder {
-    /// The order with which an operator ends a session.
+    /// Returns the command with which an operator ends a session.
     pub fn administrative_end() -> Self {
         Self::Close(Why::Operator)
     }
@@ -130,7 +130,7 @@ impl SessionOrder {
 /// The result of an Access-Request.
 #[derive(Debug)]
 pub struct Answered {
-    /// The number of the login that has asked.
+    /// Identifies the login attempt that sent the request.
     pub question: u64,
     /// The subscriber's credentials.
     pub request: Box<AuthRequest>,

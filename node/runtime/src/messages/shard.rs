@@ -9,15 +9,15 @@ use tokio::sync::mpsc;
 
 use super::{Image, SessionOrder, TunnelOrder};
 
-/// An input for a shard. The queue has no length limit: each verdict answers a proposal, and the number of proposals in
-/// flight is bounded.
+/// An input for a shard. The queue has no length limit, because each result answers a proposal, and the
+/// number of proposals in flight is bounded.
 #[derive(Debug)]
 pub enum ShardInput {
     /// The table's answer to a change.
     ChangeVerdict {
         /// The tunnel that proposed the change.
         tunnel: TunnelId,
-        /// The life under which the change was proposed.
+        /// The generation under which the change was proposed.
         life: Life,
         /// The revision of the change.
         revision: u64,
@@ -33,34 +33,30 @@ pub enum ShardInput {
     },
     /// Start or restore a tunnel from its rows, after it was created, reclaimed or taken over.
     Birth {
-        /// The tunnel.
         tunnel: TunnelId,
         /// The tunnel's rows; `None` if the proposal was rejected or the tunnel is gone.
         image: Option<Box<Image>>,
         /// Why the table rejected the proposal, if it did.
         refusal: Option<Refusal>,
     },
-    /// Restore a tunnel under a new life, because an earlier actor may have proposed changes under the current one.
+    /// Restore a tunnel under a new generation, because an earlier actor may have proposed changes under the
+    /// current one.
     Reclaim {
-        /// The tunnel.
         tunnel: TunnelId,
     },
     /// A group has a new owner, or a snapshot has replaced the table, so the group's actors on this node must stop. If this
     /// node owns the group, a [`Self::Birth`] or a [`Self::Reclaim`] follows for each tunnel.
     GroupTaken {
-        /// The group.
         group: Group,
     },
     /// Every [`Self::Birth`] that follows a [`Self::GroupTaken`] has been sent, so held packets can be replayed.
     Replay {
-        /// The group.
         group: Group,
     },
     /// Restore a session from its row.
     SessionBirth {
         /// The session's tunnel.
         tunnel: TunnelId,
-        /// The session.
         session: SessionId,
         /// The session's row; `None` if the session is gone.
         row: Option<Arc<SessionRow>>,
@@ -76,23 +72,18 @@ pub enum ShardInput {
     Control {
         /// The destination tunnel.
         tunnel: TunnelId,
-        /// The datagram.
         datagram: Vec<u8>,
     },
-    /// An order for a tunnel.
+    /// A command for a tunnel.
     Tunnel {
-        /// The tunnel.
         tunnel: TunnelId,
-        /// The order.
         order: TunnelOrder,
     },
-    /// An order for a session.
+    /// A command for a session.
     Session {
         /// The session's tunnel.
         tunnel: TunnelId,
-        /// The session.
         session: SessionId,
-        /// The order.
         order: SessionOrder,
     },
     /// Panic, to test that the panic is contained. The request is refused unless the process was started for fault
@@ -105,7 +96,7 @@ pub enum ShardInput {
 pub struct ShardSender(mpsc::UnboundedSender<ShardInput>);
 
 impl ShardSender {
-    /// A new queue, and its sender.
+    /// Creates an input queue.
     pub fn channel() -> (Self, mpsc::UnboundedReceiver<ShardInput>) {
         let (sender, inputs) = mpsc::unbounded_channel();
         (Self(sender), inputs)

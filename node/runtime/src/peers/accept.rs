@@ -26,22 +26,23 @@ use crate::metrics::{Counter, Limit};
 
 const LOG_TARGET: &str = "holdfast::peers::accept";
 
-/// Octets read from one that is refused; a Hello is much shorter.
+/// Maximum bytes drained from a rejected connection. A Hello is much shorter.
 const PARTING_OCTETS: u64 = 64 * 1024;
 
-/// All that it takes to let members in.
+/// Accepts and authenticates connections from other members.
 pub(super) struct Acceptor {
     pub(super) shared: Arc<Shared>,
     pub(super) events: Arc<dyn PeerEvents>,
-    /// Of members' addresses and of others: strangers must not keep members out.
+    /// Handshake slots for unknown addresses and for members' addresses. They are separate so that unknown
+    /// hosts cannot lock members out.
     pub(super) room: [Arc<Semaphore>; 2],
 }
 
-/// The stream that a member has to us.
+/// A member's connection to this node.
 #[derive(Debug)]
 pub(super) struct Inbound {
     task: AbortHandle,
-    /// The name of its datagrams' key.
+    /// The ID of the connection's datagram key.
     key: u64,
     boot: u64,
     from: IpAddr,
@@ -49,31 +50,30 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
-    /// What its dialler showed.
+    /// Returns the certificate chain that the member presented.
     pub(super) fn shown(&self) -> &Shown {
         &self.shown
     }
 
-    /// Ends the stream.
     pub(super) fn end(&self) {
         self.task.abort();
     }
 }
 
 impl Acceptor {
-    /// Room for [`HANDSHAKES_MAX`] of each kind.
+    /// Creates two pools of [`HANDSHAKES_MAX`] handshake slots.
     pub(super) fn room() -> [Arc<Semaphore>; 2] {
         std::array::from_fn(|_| Arc::new(Semaphore::new(HANDSHAKES_MAX)))
     }
 
-    /// For ever.
+    /// Accepts connections forever.
     pub(super) async fn run(self: Arc<Self>, listener: Arc<TcpListener>) {
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => self.let_in(stream, address),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, "cannot accept a connection from another member: {error}");
-                    // Out of descriptors, most likely: trying again at once would only burn time.
+                    // The likely cause is a lack of file descriptors, so an immediate retry would only spin.
                     tokio::time::sleep(SETUP_TIMEOUT / 10).await;
                 }
             }
@@ -139,15 +139,16 @@ impl Acceptor {
         let (certified, shown) = stream::certified(tls.get_ref().1)?;
         let hello = stream::read_hello(&mut tls, &certified).await?;
         if let Err(refusal) = self.shared.same_generation(&hello, &*self.events) {
-            // So that it knows, and ends, if it is the one that was left behind.
+            // Send our Hello anyway, so that the peer exits if it belongs to the older generation.
             stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
             return Err(refusal.into());
         }
         Ok((tls, hello, shown))
     }
 
-    /// Puts the stream in the place of an earlier one of the same member, which is dead: unless it is another process at another
-    /// address, which is then refused. The earlier one, if it is dead, ends within [`super::limits::SILENCE_MAX`].
+    /// Registers the connection, replacing any earlier one of the same member. If the earlier connection
+    /// belongs to another process at another address, the new one is rejected instead. A dead earlier
+    /// connection ends within [`super::limits::SILENCE_MAX`].
     fn admit(
         self: &Arc<Self>,
         stream: TlsStream<TcpStream>,
@@ -161,7 +162,7 @@ impl Acceptor {
         let from = address.ip().to_canonical();
         let mut inbound = member.inbound.lock().expect("never poisoned: held for a swap");
         if self.shared.member(hello.node).is_none() {
-            // Hung up on just now.
+            // The member has just been removed.
             return;
         }
         let is_double = |earlier: &&Inbound| {
@@ -200,7 +201,7 @@ impl Acceptor {
             shown,
         };
         if let Some(earlier) = inbound.replace(entry) {
-            // Not polled again: nothing of the earlier stream follows what comes on this one.
+            // The task is not polled again, so no frame of the old connection follows a frame of the new one.
             earlier.task.abort();
             self.shared.openers.remove(earlier.key);
             if earlier.boot != boot {
@@ -220,7 +221,7 @@ impl Acceptor {
             notes.hello = Some(hello);
         });
         self.shared.metrics.count(Counter::PeersAccepted);
-        // It is there, so it is worth while to dial it now.
+        // The member is up, so connect to it without waiting for the backoff.
         member.heard_of.notify_one();
     }
 
@@ -258,7 +259,8 @@ impl Acceptor {
         tracing::debug!(target: LOG_TARGET, node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
 
-    /// Whether the frame was a word about certificates, which is for us and not for the node.
+    /// Applies the frame and returns `true` if it lists revoked certificates. The transport handles such
+    /// frames itself.
     fn takes_revocations(&self, frame: &Frame) -> bool {
         let Frame::Order(order) = frame else {
             return false;
@@ -267,7 +269,7 @@ impl Acceptor {
             return false;
         };
         let shared = self.shared.clone();
-        // It waits for the disk, which heartbeats must not.
+        // The disk write must not delay heartbeats.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.revoke(&revocations) {
                 tracing::error!(
@@ -319,18 +321,19 @@ impl Acceptor {
     }
 }
 
-/// Reads what the other end has said already: closed over it, the connection would be reset, and our alert lost.
+/// Drains and closes a rejected connection. Closing it with unread data would send a reset, and the TLS alert
+/// would be lost.
 async fn part(mut tcp: TcpStream) {
     let drain = async {
         tcp.shutdown().await?;
         let mut rest = (&mut tcp).take(PARTING_OCTETS);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    // However it ends, the connection is closed.
+    // The connection is closed regardless of the result.
     drop(timeout(SETUP_TIMEOUT / 4, drain).await);
 }
 
-/// Forgets a stream however its task ends, unless another has taken its place.
+/// Unregisters an inbound connection when its task ends, unless a newer connection has replaced it.
 struct Gone<'m> {
     member: &'m Member,
     shared: &'m Shared,

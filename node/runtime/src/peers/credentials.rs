@@ -16,20 +16,20 @@ use super::revoked::Fingerprint;
 use super::tls::{Credentials, Identity, Role, SYNCHRONIZE, Trust, provider};
 use crate::config::{ClusterConfig, Finding, is_cluster_id, pem};
 
-/// A certificate that ends within this is worth a warning, in days.
+/// A certificate that expires within this many days causes a warning.
 const SOON_DAYS: u32 = 30;
 
-/// Whether the files will do for this node; all that is wrong with them.
+/// Validates the files for this node, and returns all problems.
 pub fn examine(cluster: &ClusterConfig, node: NodeId) -> Vec<Finding> {
     load(cluster, node).err().unwrap_or_default()
 }
 
-/// Whether a finding of [`examine`] says that a certificate has expired or is not valid yet.
+/// Returns whether a finding of [`examine`] is about an expired or not yet valid certificate.
 pub fn depends_on_clock(finding: &str) -> bool {
     finding.ends_with(SYNCHRONIZE)
 }
 
-/// Says so if the certificate ends within a month: which file, when, and what to do.
+/// Returns a warning with the file, the date and the remedy if the certificate expires within a month.
 pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let credentials = load(cluster, node).ok()?;
     let (own, between) = credentials.chain.split_first()?;
@@ -42,7 +42,7 @@ pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
             .identify(own, between, after(*days), Role::Dialler);
         judged.is_err()
     };
-    // It holds now: one that holds in a month does so all the while.
+    // The certificate is valid now. If it is still valid in a month, the days in between need no check.
     let days = Some(SOON_DAYS)
         .filter(ended)
         .and_then(|last| (1..=last).find(ended))?;
@@ -55,7 +55,7 @@ pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     ))
 }
 
-/// What to do where this node's certificate is of no use, or soon will be.
+/// Returns the instructions for replacing this node's certificate.
 pub fn how_to_replace(node: NodeId) -> String {
     format!(
         "run \"holdfast cluster certificate DIR --node {node} --replace\" on the host that has the CA, copy \
@@ -63,7 +63,7 @@ pub fn how_to_replace(node: NodeId) -> String {
     )
 }
 
-/// The cluster that a CA was made for by `holdfast cluster init`, by its certificate.
+/// Reads the cluster ID from a CA certificate that `holdfast cluster init` created.
 pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
     let anchors = anchors(path)?;
     let name = |anchor: &TrustAnchor<'_>| {
@@ -82,7 +82,7 @@ pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
     })
 }
 
-/// The certificate that a file holds first, and the member for which it was made.
+/// Returns the fingerprint and the node ID of the first certificate in a file.
 pub fn shown_by(path: &Path) -> Result<(Fingerprint, NodeId), String> {
     let certificates = pem::certificates(path)?;
     let identity =
@@ -90,7 +90,8 @@ pub fn shown_by(path: &Path) -> Result<(Fingerprint, NodeId), String> {
     Ok((Fingerprint::of(&certificates[0]), identity.node))
 }
 
-/// Whether a certificate (PEM) that was just issued for a node is what the CA of `ca` signs, for both sides of a stream.
+/// Checks that a newly issued PEM certificate names `node`, and that the CA in `ca` validates it for both TLS
+/// client and server use.
 pub fn is_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), String> {
     let trust = Trust::new(anchors(ca)?);
     let own = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| error.to_string())?;
@@ -105,7 +106,7 @@ pub fn is_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), St
     Ok(())
 }
 
-/// Reads and judges the files.
+/// Reads and validates the files.
 pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials, Vec<Finding>> {
     let mut findings = Vec::new();
     let mut note = |key, text| findings.push(Finding { key, text });

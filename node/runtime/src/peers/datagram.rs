@@ -21,11 +21,11 @@ use zeroize::Zeroizing;
 use super::limits::DATAGRAM_OCTETS_MAX;
 use crate::io::passage::wire;
 
-/// Octets before the sealed ones.
+/// Length of the header before the ciphertext.
 const HEADER_OCTETS: usize = 16;
-/// Octets after them.
+/// Length of the authentication tag after the ciphertext.
 const TAG_OCTETS: usize = 16;
-/// Octets of the largest sealed datagram.
+/// Maximum length of an encrypted datagram.
 pub(super) const SEALED_OCTETS_MAX: usize = HEADER_OCTETS + DATAGRAM_OCTETS_MAX + TAG_OCTETS;
 
 /// The exporter's label; it changes with the format above.
@@ -35,21 +35,21 @@ const PACKETS_LABEL: &[u8] = b"EXPERIMENTAL holdfast packets 1";
 const KEY_OCTETS: usize = 32;
 const KEY_ID_OCTETS: usize = 8;
 
-/// What a stream's exporter gives: a key, and a name for it that says nothing of it.
+/// The keys exported from a TLS connection, with an ID that reveals nothing about them.
 pub(super) struct Key {
     id: u64,
     key: LessSafeKey,
     packets: Arc<wire::Key>,
 }
 
-/// For the side that dialled.
+/// Encrypts datagrams on the side that opened the connection.
 #[derive(Debug)]
 pub(super) struct Sealer {
     key: Key,
     next: AtomicU64,
 }
 
-/// For the side that was dialled.
+/// Decrypts datagrams on the side that accepted the connection.
 #[derive(Debug)]
 struct Opener {
     node: NodeId,
@@ -57,7 +57,7 @@ struct Opener {
     window: Window,
 }
 
-/// The keys of all streams that members have to us.
+/// The datagram keys of all inbound connections.
 #[derive(Debug, Default)]
 pub(super) struct Openers {
     openers: Mutex<BTreeMap<u64, Opener>>,
@@ -68,23 +68,23 @@ pub(super) struct Openers {
 /// Why a datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dropped {
-    /// Nobody who is connected has sealed it.
+    /// The datagram does not authenticate under the key of any connected member.
     Unknown,
-    /// It has been here before, or is older than what is remembered.
+    /// The datagram is a duplicate, or is older than the replay window.
     Replayed,
 }
 
-/// Which of the last 64 numbers have been seen.
+/// Tracks which of the last 64 sequence numbers have been received.
 #[derive(Debug, Default)]
 struct Window {
-    /// One more than the highest number; 0 while there was none.
+    /// The highest received sequence number plus one, or 0 before the first datagram.
     next: u64,
-    /// Bit n: `next - 1 - n`.
+    /// Bit n is set if `next - 1 - n` has been received.
     seen: u64,
 }
 
 impl Key {
-    /// From a stream that is set up.
+    /// Exports the keys from an established TLS connection.
     pub(super) fn export<Data>(stream: &rustls::ConnectionCommon<Data>) -> Result<Self, rustls::Error> {
         let octets = [0_u8; KEY_OCTETS + KEY_ID_OCTETS];
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
@@ -107,7 +107,7 @@ impl std::fmt::Debug for Key {
 }
 
 impl Sealer {
-    /// Begins with number 0.
+    /// Creates an encryptor that starts at sequence number 0.
     pub(super) fn new(key: Key) -> Self {
         Self {
             key,
@@ -120,7 +120,7 @@ impl Sealer {
         self.key.packets.clone()
     }
 
-    /// The octets as they are sent; `None` if they are too many.
+    /// Encrypts a payload into a datagram. Returns `None` if the payload is too long.
     pub(super) fn seal(&self, octets: &[u8]) -> Option<Vec<u8>> {
         if octets.len() > DATAGRAM_OCTETS_MAX {
             return None;
@@ -142,7 +142,7 @@ impl Sealer {
 }
 
 impl Openers {
-    /// From now on datagrams under this key are `node`'s. The name by which to forget it.
+    /// Registers the datagram key of `node`, and returns the key's ID.
     pub(super) fn add(&self, node: NodeId, key: Key) -> u64 {
         let id = key.id;
         let opener = Opener {
@@ -154,7 +154,7 @@ impl Openers {
         id
     }
 
-    /// Datagrams under this key are nobody's any more.
+    /// Removes a key, so that its datagrams are no longer accepted.
     pub(super) fn remove(&self, id: u64) {
         self.change(|openers| openers.remove(&id));
     }
@@ -173,7 +173,7 @@ impl Openers {
         self.packets.store(Arc::new(keys.collect()));
     }
 
-    /// Who sent a datagram, and what.
+    /// Decrypts a datagram, and returns its sender and its payload.
     pub(super) fn open(&self, sealed: &[u8]) -> Result<(NodeId, Vec<u8>), Dropped> {
         let (header, body) = sealed
             .split_at_checked(HEADER_OCTETS)
@@ -191,7 +191,7 @@ impl Openers {
             .open_in_place(nonce(number), Aad::from(header), &mut body)
             .map_err(|_| Dropped::Unknown)?
             .len();
-        // Only now: a forged number must not move the window.
+        // Update the window only after authentication, so that a forged number cannot advance it.
         if !opener.window.take(number) {
             return Err(Dropped::Replayed);
         }
@@ -207,7 +207,7 @@ impl Openers {
 }
 
 impl Window {
-    /// Whether the number is new; from now on it is not.
+    /// Marks a sequence number as received. Returns `false` if it is a duplicate or too old.
     fn take(&mut self, number: u64) -> bool {
         if number >= self.next {
             let Some(next) = number.checked_add(1) else {

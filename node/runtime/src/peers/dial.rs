@@ -28,10 +28,10 @@ use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::peers::dial";
 
-/// Small frames that wait are written together, up to so many octets.
+/// Queued frames are batched into one write, up to about this many bytes.
 const TOGETHER_OCTETS: usize = 32 * 1024;
 
-/// All that it takes to dial one member.
+/// Maintains the outbound connection to one member.
 pub(super) struct Dialler {
     pub(super) node: NodeId,
     pub(super) member: Arc<Member>,
@@ -40,7 +40,7 @@ pub(super) struct Dialler {
 }
 
 impl Dialler {
-    /// Until the member is one no more.
+    /// Keeps the connection up until the member is removed.
     pub(super) async fn run(&self) {
         let hung_up = async {
             self.member.hang_up.notified().await;
@@ -61,10 +61,10 @@ impl Dialler {
         }
     }
 
-    /// For ever.
+    /// Connects and reconnects forever, with backoff.
     async fn dial(&self) {
         let member = &*self.member;
-        // Whether `on_down` has said that nobody listens there.
+        // Whether `on_down` has already reported that the connection is refused.
         let mut told = false;
         let mut wait = REDIAL.0;
         let mut is_lost = true;
@@ -74,7 +74,7 @@ impl Dialler {
                     self.shared.look_up_own().await;
                     member.look_up(self.shared.listen).await
                 }
-                // Where it was just now.
+                // Reuse the address of the connection that has just ended.
                 false => Ok(()),
             };
             is_lost = true;
@@ -92,7 +92,8 @@ impl Dialler {
                     if began.elapsed() >= REDIAL.1 {
                         wait = REDIAL.0;
                         is_lost = false;
-                        // At once: whether it is refused tells a process that is gone from a network that is.
+                        // Retry at once: "connection refused" distinguishes an exited process from a network
+                        // failure.
                         continue;
                     }
                 }
@@ -104,7 +105,7 @@ impl Dialler {
                     }
                 }
             }
-            // Not all members at the same moment.
+            // Jitter keeps the members from retrying at the same moment.
             let jitter = rand::rng().random_range(0.8..1.2);
             tokio::select! {
                 () = tokio::time::sleep(wait.mul_f64(jitter)) => wait = (wait * 2).min(REDIAL.1),
@@ -124,16 +125,16 @@ impl Dialler {
         } else {
             TcpSocket::new_v6()?
         };
-        // From the address that the others know us by: they take us from no other.
+        // Bind to this node's configured address, because the other members accept no other source.
         if !local.ip().is_unspecified() {
             socket.bind(SocketAddr::new(local.ip(), 0))?;
         } else if let Some(own) = self.shared.own_address.load_full() {
-            // It may be of another family, or an address that somebody else translates into ours.
+            // This fails if the address is of another family, or is the outside address of a NAT.
             let _ = socket.bind(stream::reachable_from(target, SocketAddr::new(*own, 0)));
         }
         let tcp = socket.connect(target).await?;
         stream::set_options(&tcp)?;
-        // The name is not looked at: nodes are known by their ids.
+        // The server name is not verified, because nodes are identified by their IDs.
         let name = ServerName::IpAddress(address.ip().into());
         let shared = &self.shared;
         let config = shared
@@ -148,7 +149,7 @@ impl Dialler {
             .map_err(|error| Refusal::Protocol(format!("cannot derive the datagram key: {error}")))?;
         stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
         let hello = match stream::read_hello(&mut tls, &certified).await {
-            // Who lets us in says Hello first.
+            // A peer that accepts the connection sends its Hello first.
             Err(Ended::Closed) => Err(Ended::RefusedUs),
             heard => heard,
         }?;
@@ -156,7 +157,7 @@ impl Dialler {
         Ok((tls, hello, Sealer::new(sealer), shown))
     }
 
-    /// Writes what is sent, until the stream ends.
+    /// Writes the queued frames until the connection ends.
     async fn carry(
         &self,
         address: SocketAddr,
@@ -177,7 +178,7 @@ impl Dialler {
             (sealer, packets),
             shown,
         ));
-        // It may have been away when it was said.
+        // The member may have been disconnected when a certificate was revoked.
         let revoked = self.shared.revoked.all();
         if !revoked.is_empty() {
             connection.tell_revoked(&revoked);
@@ -193,7 +194,7 @@ impl Dialler {
         self.shared.metrics.count(Counter::PeersConnected);
         self.events.on_up(node, hello);
         let (reader, writer) = tokio::io::split(stream);
-        // Both at once: a peer that is gone is noticed while a frame waits for room.
+        // Read and write concurrently, so that a closed connection is noticed while a write blocks.
         tokio::select! {
             ended = watch(reader) => ended,
             ended = write(writer, queue, long_queue, &connection) => ended,
@@ -217,7 +218,7 @@ impl Dialler {
             self.shared.refusals.note(metrics, address, refusal);
         }
         metrics.count(Counter::PeersDialFailed);
-        // A new reason is worth a line, the same one again is not.
+        // Log only when the reason changes.
         let text = ended.to_string();
         let is_news = self.member.note(|notes| {
             let is_news = notes.last_error.as_ref() != Some(&text);
@@ -230,7 +231,7 @@ impl Dialler {
     }
 }
 
-/// Removes the connection however its task ends.
+/// Unregisters the outbound connection when its task ends.
 struct Down<'m>(&'m Member);
 
 impl Drop for Down<'_> {
@@ -239,7 +240,7 @@ impl Drop for Down<'_> {
     }
 }
 
-/// The other end says nothing after its Hello: whatever comes is the end.
+/// Waits for the connection to end. The peer sends nothing after its Hello, so any data is a protocol error.
 async fn watch(mut reader: impl AsyncRead + Unpin) -> Ended {
     match reader.read_u8().await {
         Ok(_) => Refusal::Protocol("the peer sent unexpected data on a one-way connection".to_owned()).into(),
@@ -247,8 +248,8 @@ async fn watch(mut reader: impl AsyncRead + Unpin) -> Ended {
     }
 }
 
-/// Writes frames as they come, and between them one part of a long message at a time, so that a snapshot does not make
-/// heartbeats wait.
+/// Writes the queued frames. A long message is interleaved with them in parts, so that a snapshot does not
+/// delay heartbeats.
 async fn write(
     mut writer: impl AsyncWrite + Unpin,
     mut frames: UnboundedReceiver<Vec<u8>>,
@@ -268,7 +269,7 @@ async fn write(
                 () = tokio::time::sleep(BEAT) => octets = EMPTY.to_vec(),
             }
         }
-        // A beat is in no queue.
+        // A keepalive is not included in the queue's byte count.
         let mut taken = if octets == EMPTY { 0 } else { octets.len() };
         while octets.len() < TOGETHER_OCTETS
             && let Ok(more) = frames.try_recv()

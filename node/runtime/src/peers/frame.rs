@@ -10,40 +10,41 @@ use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_O
 use super::{Hello, Past, proto};
 use crate::io::passage::Lane;
 
-/// What a node says to another.
+/// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
     /// A message of the Raft group.
     Raft(Vec<u8>),
     /// A datagram for the owner of its group.
     Relay(Relay),
-    /// From node to node, outside the log; opaque here.
+    /// A command or report outside the Raft log. The payload is opaque here.
     Order(Vec<u8>),
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
-    /// A packet for the node at which its session is anchored; never passed again.
+    /// A subscriber packet for the owner of an anchored session. It is never forwarded to a third node.
     Passed(Passed),
-    /// A probe or its answer; opaque here.
+    /// A heartbeat or its reply; opaque here.
     Probe(Vec<u8>),
 }
 
-/// A packet of an anchored session, while the packet threads cannot send it by UDP ([`crate::io::passage`]).
+/// A packet of an anchored session that is sent over TCP, because the packet threads cannot use UDP
+/// ([`crate::io::passage`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// Our tunnel id of the session.
+    /// The local ID of the session's tunnel.
     pub tunnel: u32,
-    /// As the packet thread has given it.
+    /// The packet, unchanged from the packet thread.
     pub packet: Vec<u8>,
 }
 
 /// A control message or PPP control frame on its way to the owner of its group; never relayed again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
-    /// Of the group, as the sender knows it.
+    /// The group's epoch according to the sender.
     pub epoch: u64,
     /// The LAC's address.
     pub from: SocketAddr,
-    /// Ours that it sent to.
+    /// The local address to which the LAC sent the datagram.
     pub to: SocketAddr,
     /// Our tunnel id.
     pub tunnel: u32,
@@ -53,37 +54,37 @@ pub struct Relay {
     pub octets: Vec<u8>,
 }
 
-/// Octets of the length before a frame.
+/// Size of a frame's length prefix.
 pub(super) const LENGTH_OCTETS: usize = 4;
 
 /// The first octet of a `PeerFrame` that holds a Raft message, or a part of one: fields 2 and 6, length-delimited.
 const RAFT_TAGS: [u8; 2] = [0x12, 0x32];
 
-/// Why octets are no frame.
+/// Why a frame cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum FrameError {
-    /// Beyond what its kind may have.
+    /// The frame exceeds the size limit for its type.
     #[error("a frame of {0} bytes is too long")]
     TooLong(usize),
-    /// No `PeerFrame`.
+    /// The bytes are not a valid `PeerFrame`.
     #[error("cannot parse a frame: {0}")]
     Malformed(String),
 }
 
-/// What came on a stream.
+/// A decoded frame, including the frames that only the transport uses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Received {
     Hello(Hello),
     Frame(Frame),
     /// A piece of a Raft message, and whether it is the last.
     Part(Vec<u8>, bool),
-    /// The datagrams of this packet thread arrive at the member.
+    /// The member confirms that it receives the datagrams of this packet thread.
     LaneConfirmed(Lane),
-    /// An empty frame, or one of a kind that a newer version knows.
+    /// An empty keepalive frame, or a frame of an unknown type from a newer release.
     Beat,
 }
 
-/// How long a frame may be whose message begins with `first`.
+/// Returns the size limit of a frame whose first octet is `first`.
 pub(super) fn limit(first: u8) -> usize {
     if RAFT_TAGS.contains(&first) {
         RAFT_FRAME_OCTETS_MAX
@@ -93,7 +94,6 @@ pub(super) fn limit(first: u8) -> usize {
 }
 
 impl Frame {
-    /// As it is to be written.
     pub(super) fn encode(self) -> Result<Encoded, FrameError> {
         use proto::peer_frame::Kind;
         let kind = match self {
@@ -112,16 +112,17 @@ impl Frame {
     }
 }
 
-/// What is to be written.
+/// A frame that is ready for the send queue.
 #[derive(Debug)]
 pub(super) enum Encoded {
-    /// A length and its message.
+    /// A message with its length prefix.
     Frame(Vec<u8>),
-    /// A Raft message to be cut by [`encode_part`], behind which nothing else should wait.
+    /// A long Raft message that [`encode_part`] splits, so that it does not delay other frames.
     Long(Vec<u8>),
 }
 
-/// The part of a long Raft message that begins at `offset`, as a frame; and where the next one begins.
+/// Encodes the part of a long Raft message that starts at `offset`. Returns the frame and the offset of the
+/// next part.
 pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usize), FrameError> {
     let end = message.len().min(offset + PART_OCTETS);
     let part = proto::RaftPart {
@@ -132,12 +133,12 @@ pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usi
     Ok((octets, end))
 }
 
-/// Puts the parts of a long Raft message together.
+/// Reassembles a long Raft message from its parts.
 #[derive(Debug, Default)]
 pub(super) struct Assembly(Vec<u8>);
 
 impl Assembly {
-    /// The whole message with its last part.
+    /// Appends a part, and returns the whole message after the last part.
     pub(super) fn add(&mut self, part: Vec<u8>, last: bool) -> Result<Option<Frame>, FrameError> {
         let length = self.0.len() + part.len();
         if length > RAFT_OCTETS_MAX {
@@ -148,17 +149,17 @@ impl Assembly {
     }
 }
 
-/// A Hello with its length.
+/// Encodes a Hello with its length prefix.
 pub(super) fn encode_hello(hello: &Hello) -> Result<Vec<u8>, FrameError> {
     encode(proto::peer_frame::Kind::Hello(hello.clone().into()))
 }
 
-/// A confirmation of a member's lane, with its length.
+/// Encodes a confirmation that the datagrams of one of the member's packet threads arrive.
 pub(super) fn encode_confirmation(lane: Lane) -> Vec<u8> {
     encode(proto::peer_frame::Kind::LaneConfirmed(lane.into())).expect("one number is short enough")
 }
 
-/// A frame without a kind.
+/// An empty frame.
 pub(super) const BEAT: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
 
 fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
@@ -185,7 +186,7 @@ fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
     Ok(octets)
 }
 
-/// The message behind a length.
+/// Decodes a frame without its length prefix.
 pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
     use proto::peer_frame::Kind;
     if octets.len() > octets.first().map_or(FRAME_OCTETS_MAX, |first| limit(*first)) {

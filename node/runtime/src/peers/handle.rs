@@ -36,11 +36,11 @@ use crate::metrics::{Counter, Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::peers::handle";
 
-/// The connections of this node. See [`Peers::start`].
+/// The entry point of the peer transport. See [`Peers::start`].
 #[derive(Debug)]
 pub struct Peers;
 
-/// For whoever sends. Clones are cheap.
+/// Sends frames and datagrams to other members. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct PeersHandle {
     shared: Arc<Shared>,
@@ -48,32 +48,33 @@ pub struct PeersHandle {
     running: Arc<Mutex<Option<Running>>>,
 }
 
-/// The thread, and what ends it when dropped.
+/// The peers thread, which exits when `stop` is dropped.
 #[derive(Debug)]
 struct Running {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
-/// What the handle and the peers thread share.
+/// The state that the handles and the peers thread share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// All but this node. A reload swaps it.
+    /// All members except this node. A reload replaces the map.
     pub(super) members: ArcSwap<BTreeMap<NodeId, Arc<Member>>>,
-    /// Those who are to be dialled from now on. Locked while the members change.
+    /// Passes new members to the peers thread, which connects to them. It is locked while the member list
+    /// changes.
     newcomers: Mutex<UnboundedSender<Arc<Member>>>,
-    /// Who we are.
+    /// This node's identity.
     pub(super) own: Identity,
-    /// Our certificate and what we trust. A reload swaps it, for connections made from then on.
+    /// This node's certificate and trusted CAs. A reload replaces them for new connections.
     pub(super) credentials: ArcSwap<Credentials>,
-    /// What we say first. The configuration in it may change.
+    /// The Hello for new connections. Its configuration digest can change.
     pub(super) hello: ArcSwap<Hello>,
-    /// Where we listen, and from where we dial.
+    /// The listen address, which is also the source of outbound connections.
     pub(super) listen: SocketAddr,
     udp: UdpSocket,
-    /// Where the others reach us, and so from where they take us.
+    /// This node's `[[member]]` address, the only source from which other members accept its connections.
     pub(super) own_address: ArcSwapOption<IpAddr>,
-    /// The name that stands for it, if it has one.
+    /// This node's `[[member]]` address, if that is a DNS name.
     pub(super) own_name: ArcSwapOption<MemberAddress>,
     pub(super) revoked: Arc<Revoked>,
     pub(super) openers: Openers,
@@ -84,46 +85,47 @@ pub(super) struct Shared {
 /// Another member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// Its address may change: for streams that are dialled from then on.
+    /// The member's configuration. A changed address applies only to new connections.
     pub(super) config: ArcSwap<MemberConfig>,
-    /// Where its name last led, if it has one.
+    /// The last resolved address of a member with a DNS name.
     pub(super) found: ArcSwapOption<IpAddr>,
-    /// The stream to it, while it is ready.
+    /// The outbound connection, while it is established.
     pub(super) connection: ArcSwapOption<MemberConnection>,
-    /// The stream from it, while it is ready.
+    /// The inbound connection, while it is established.
     pub(super) inbound: Mutex<Option<Inbound>>,
-    /// It has reached us, and so can be reached.
+    /// Ends the reconnect backoff early, for example when the member has connected to this node.
     pub(super) heard_of: Notify,
-    /// It is no member any more: its dialler ends.
+    /// Stops the outbound connection's task when the member is removed.
     pub(super) hang_up: Notify,
     notes: Mutex<Notes>,
 }
 
-/// For people.
+/// Details about a member for status output.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     pub(super) hello: Option<Hello>,
     pub(super) heard: bool,
     pub(super) last_error: Option<String>,
-    /// When another process of it, beside the one that is connected, was refused last, and in what words.
+    /// When and why another process with this member's ID was last rejected.
     pub(super) doubled: Option<(Instant, String)>,
 }
 
-/// A ready stream to a member, as its senders see it.
+/// The sending side of an established connection to a member.
 #[derive(Debug)]
 pub(super) struct MemberConnection {
     pub(super) frames: Lane,
-    /// Raft messages that go in parts.
+    /// The queue of long Raft messages, which are sent in parts.
     pub(super) long: Lane,
-    /// Where it leads, and its datagrams go, even if the member is to be dialled elsewhere by now.
+    /// The remote address. Datagrams keep using it even if the member's configured address has changed.
     address: SocketAddr,
-    /// What the member showed.
+    /// The certificate chain that the member presented.
     pub(super) shown: Shown,
-    /// Why the stream is to end, once `cut` is notified.
+    /// Why the connection must close. It is set before `cut` is notified.
     refusal: OnceLock<Refusal>,
     cut: Notify,
     sealer: Sealer,
-    /// Where the packet threads send their datagrams. `None` if the member's release does not know them.
+    /// Where the packet threads send their datagrams, or `None` if the member's release does not support
+    /// them.
     packets: Option<Arc<Destination>>,
     since: Instant,
 }
@@ -133,12 +135,12 @@ pub(super) struct MemberConnection {
 pub(super) struct Lane {
     /// Bounded by `queued`.
     octets: UnboundedSender<Vec<u8>>,
-    /// Octets that wait or are being written.
+    /// Bytes that are queued or being written.
     pub(super) queued: AtomicUsize,
 }
 
 impl Peers {
-    /// Listens, and dials all members until [`PeersHandle::stop`].
+    /// Starts the peers thread, which listens and connects to all members until [`PeersHandle::stop`].
     pub fn start(config: PeersConfig, events: impl PeerEvents) -> Result<PeersHandle, StartError> {
         let credentials = load(&config.cluster, config.node).map_err(StartError::Credentials)?;
         let revoked = Revoked::open(config.revoked.clone())
@@ -183,8 +185,8 @@ impl Peers {
 }
 
 impl PeersHandle {
-    /// Hands a frame to the stream of a member. `false`: it is not connected, its queue is full or the frame is too long;
-    /// counted. Never waits; `true` does not mean that it will arrive.
+    /// Queues a frame for a member, without blocking and without a guarantee of delivery. Returns `false` and
+    /// counts the drop if the member is not connected, its queue is full or the frame is too long.
     pub fn send(&self, to: NodeId, frame: Frame) -> bool {
         let metrics = &self.shared.metrics;
         let Some(connection) = self.shared.connection(to) else {
@@ -219,22 +221,22 @@ impl PeersHandle {
         true
     }
 
-    /// The same order for all members that are connected. Who has no room for it does not hear it.
+    /// Sends a `Frame::Order` to all connected members, except those whose queue is full.
     pub fn order_all(&self, order: &[u8]) {
         for node in self.connected() {
             self.send(node, Frame::Order(order.to_vec()));
         }
     }
 
-    /// Sends a probe or its answer both as a datagram and on the stream, since a firewall or a path with a small MTU may stop one of them
-    /// alone. Behind a queue it would come too late to be of use.
+    /// Sends a heartbeat or its reply over both UDP and TCP, because a firewall or a small path MTU may block
+    /// one of them. The TCP copy is skipped if a backlog would delay it.
     pub fn send_probe(&self, to: NodeId, octets: Vec<u8>) {
-        // What cannot be sent now is as good as lost; the next one follows.
+        // A failed send is treated like packet loss, because the next heartbeat follows soon.
         let _ = self.send_datagram(to, octets.clone());
         self.send_at_leisure(to, Frame::Probe(octets));
     }
 
-    /// Sends what is of use only if it does not hold up others: where much is queued it is dropped.
+    /// Sends a low-priority frame, or drops it if the connection has a backlog.
     pub fn send_at_leisure(&self, to: NodeId, frame: Frame) {
         let connection = self.shared.connection(to);
         if connection.is_some_and(|connection| connection.frames.queued() < PROBE_QUEUE_MAX) {
@@ -242,12 +244,13 @@ impl PeersHandle {
         }
     }
 
-    /// Seals and sends a datagram of 1,200 octets at most. `false`: not sent; counted.
+    /// Encrypts and sends a datagram of at most 1,200 bytes. Returns `false` and counts the drop if it was
+    /// not sent.
     pub fn send_datagram(&self, to: NodeId, octets: Vec<u8>) -> bool {
         let shared = &self.shared;
         let sent = shared.connection(to).is_some_and(|connection| {
             let target = reachable_from(shared.listen, connection.address);
-            // An error may be ICMP's word on an earlier one; a datagram that is lost comes again.
+            // A send error may be the ICMP error of an earlier datagram. The caller repeats lost datagrams.
             let sealed = connection.sealer.seal(&octets);
             sealed.is_some_and(|sealed| shared.udp.send_to(&sealed, target).is_ok())
         });
@@ -270,7 +273,7 @@ impl PeersHandle {
         self.shared.openers.packet_source(key)
     }
 
-    /// Tells a member that the datagrams of one of its packet threads arrive.
+    /// Confirms to a member that the datagrams of one of its packet threads arrive.
     pub fn confirm_packets(&self, to: NodeId, lane: passage::Lane) {
         let connection = self.shared.connection(to);
         if let Some(connection) =
@@ -285,43 +288,43 @@ impl PeersHandle {
         self.shared.udp.as_fd()
     }
 
-    /// The number of this process, as the others know it.
+    /// Returns this process's boot ID.
     pub fn boot(&self) -> u64 {
         self.shared.hello.load().boot
     }
 
-    /// The members to which frames can be sent now, in the order of their ids.
+    /// Returns the members to which frames can be sent now, sorted by ID.
     pub fn connected(&self) -> Vec<NodeId> {
         let connected =
             |(id, member): (&NodeId, &Arc<Member>)| member.connection.load().is_some().then_some(*id);
         self.shared.members.load().iter().filter_map(connected).collect()
     }
 
-    /// Where the other members were last found.
+    /// Returns the last known IP addresses of the other members.
     pub fn addresses(&self) -> Vec<(NodeId, IpAddr)> {
         let members = self.shared.members.load();
         let found = members.iter().map(|(id, member)| (*id, member.address().ip()));
         found.filter(|(_, ip)| !ip.is_unspecified()).collect()
     }
 
-    /// All other members, in the order of their ids.
+    /// Returns the status of all other members, sorted by ID.
     pub fn status(&self) -> Vec<PeerStatus> {
         let members = self.shared.members.load();
         members.values().map(|member| member.status()).collect()
     }
 
-    /// Who the members are from now on, this node perhaps among them: who is new is dialled, who is gone is hung up on. Streams that
-    /// stand stay, also where a member's address is another one now: that is for the next one.
+    /// Replaces the member list, which may include this node. Connects to new members and disconnects removed
+    /// ones. A changed address applies only to the member's next connection.
     pub fn set_members(&self, members: &[MemberConfig]) {
         self.shared.set_members(members);
     }
 
-    /// From now on we say that this is the digest of our configuration.
+    /// Sets the configuration digest for future Hello messages.
     pub fn set_configuration(&self, configuration: Vec<u8>) {
         self.amend_hello(|hello| hello.configuration.clone_from(&configuration));
     }
 
-    /// From now on we say that this is what we remember of the cluster.
+    /// Sets the stored membership for future Hello messages.
     pub fn set_past(&self, past: Past) {
         self.amend_hello(|hello| hello.past.clone_from(&past));
     }
@@ -334,11 +337,11 @@ impl PeersHandle {
         });
     }
 
-    /// Reads certificate, key and CA anew, for connections made from now on; those that stand stay unless what the others showed is not
-    /// taken any more. `false`: all is as before.
+    /// Reloads the certificate, the key and the CA for new connections. An established connection is closed
+    /// only if its peer's certificate is no longer accepted. Returns `false` if nothing has changed.
     ///
     /// # Errors
-    /// What is wrong with the files; the earlier ones stay in use.
+    /// The files are invalid. The previous credentials stay in use.
     pub fn renew(&self, cluster: &ClusterConfig) -> Result<bool, String> {
         let shared = &self.shared;
         let credentials = load(cluster, shared.own.node)?;
@@ -350,15 +353,15 @@ impl PeersHandle {
         Ok(true)
     }
 
-    /// Has nobody take a certificate any more: here at once, at the other members as they hear of it.
+    /// Revokes a certificate on this node at once, and sends the revocation to the other members.
     ///
     /// # Errors
-    /// The list cannot be written, or is full.
+    /// The revocation list cannot be written, or is full.
     pub fn revoke(&self, revocation: Revocation) -> io::Result<()> {
         self.shared.revoke(&[revocation])
     }
 
-    /// The certificates that are not taken.
+    /// Returns the revoked certificates.
     pub fn revoked(&self) -> Vec<Revocation> {
         self.shared.revoked.all()
     }
@@ -368,7 +371,7 @@ impl PeersHandle {
         Fingerprint::of(&self.shared.credentials.load().chain[0])
     }
 
-    /// From now on we say that this is the cluster that our log belongs to.
+    /// Sets the cluster generation of this node's log for future Hello messages.
     pub fn set_lineage(&self, lineage: Lineage) {
         self.amend_hello(|hello| hello.lineage = lineage);
     }
@@ -396,7 +399,7 @@ fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials, String> {
 }
 
 impl Shared {
-    /// Who may be at the other end of a stream.
+    /// Returns the identities that are acceptable for the peer of a connection.
     pub(super) fn expected(&self, dialled: Option<NodeId>) -> Expected {
         Expected {
             own: self.own.clone(),
@@ -406,7 +409,8 @@ impl Shared {
         }
     }
 
-    /// Adds to the list and ends the streams that stand by what is on it now. The others are told of what was new to us.
+    /// Adds certificates to the revocation list, sends the new entries to the other members, and closes the
+    /// connections that use these certificates.
     pub(super) fn revoke(&self, revocations: &[Revocation]) -> io::Result<()> {
         let new = self.revoked.add(revocations)?;
         if new.is_empty() {
@@ -419,7 +423,8 @@ impl Shared {
             tracing::warn!(target: LOG_TARGET, %certificate, node = node.get(), "a member's certificate was revoked");
         }
         for member in self.members.load().values() {
-            // Before its stream is cut: it may be the one that has to be replaced.
+            // Send this before closing any connection, because the member's own certificate may need
+            // replacing.
             if let Some(connection) = &*member.connection.load() {
                 connection.tell_revoked(&new);
             }
@@ -428,7 +433,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Ends the streams of members whose certificates would not be taken now.
+    /// Closes the connections whose peer certificates are no longer accepted.
     fn judge_anew(&self) {
         let credentials = self.credentials.load();
         let now = UnixTime::now();
@@ -454,7 +459,7 @@ impl Shared {
         }
     }
 
-    /// A member, unless it is this node or none.
+    /// Returns a member, or `None` for this node and for unknown IDs.
     pub(super) fn member(&self, node: NodeId) -> Option<Arc<Member>> {
         self.members.load().get(&node).cloned()
     }
@@ -487,7 +492,7 @@ impl Shared {
                 (config.id, member)
             })
             .collect();
-        // Before anyone is hung up on, so that nobody of those is let in again.
+        // Store the list first, so that a removed member cannot reconnect.
         self.members.store(Arc::new(members.clone()));
         for (_, gone) in earlier.iter().filter(|(node, _)| !members.contains_key(node)) {
             gone.hang_up();
@@ -496,12 +501,13 @@ impl Shared {
             .into_iter()
             .filter(|(node, _)| !earlier.contains_key(node))
         {
-            // Without the thread, which is being stopped, nobody is dialled.
+            // This fails only while the peers thread is stopping.
             let _ = newcomers.send(member);
         }
     }
 
-    /// Whether a member belongs to the cluster that we belong to. Who has been left behind hears of it by `events`.
+    /// Checks that the peer belongs to this node's generation of the cluster. Notifies `events` if this node
+    /// has been superseded.
     pub(super) fn same_generation(&self, theirs: &Hello, events: &dyn PeerEvents) -> Result<(), Refusal> {
         let ours = self.hello.load().lineage;
         if ours.goes_with(theirs.lineage) {
@@ -537,12 +543,12 @@ impl Member {
                 self.found.store(None);
             }
             self.config.store(Arc::new(config.clone()));
-            // Who could not be reached is tried there at once.
+            // Retry an unreachable member at its new address at once.
             self.heard_of.notify_one();
         }
     }
 
-    /// Ends the streams both ways.
+    /// Closes the connections in both directions.
     fn hang_up(&self) {
         self.hang_up.notify_one();
         let inbound = self.inbound.lock().expect("never poisoned: held for a swap");
@@ -551,7 +557,7 @@ impl Member {
         }
     }
 
-    /// Reads or changes the notes.
+    /// Runs `change` on the locked status details.
     pub(super) fn note<T>(&self, change: impl FnOnce(&mut Notes) -> T) -> T {
         change(&mut self.notes.lock().expect("never poisoned: held for assignments"))
     }
@@ -581,7 +587,6 @@ impl Member {
 }
 
 impl MemberConnection {
-    /// With nothing queued.
     pub(super) fn new(
         frames: UnboundedSender<Vec<u8>>,
         long: UnboundedSender<Vec<u8>>,
@@ -608,21 +613,22 @@ impl MemberConnection {
 }
 
 impl MemberConnection {
-    /// Puts an encoded frame behind those that wait, however many.
+    /// Queues an encoded frame, ignoring the queue limit.
     fn push(&self, octets: Vec<u8>) {
         self.frames.queued.fetch_add(octets.len(), Ordering::Relaxed);
-        // A connection that has ended needs nothing.
+        // This fails only if the connection has already ended.
         let _ = self.frames.octets.send(octets);
     }
 
-    /// Tells the member which certificates are not taken any more.
+    /// Sends a list of revoked certificates to the member.
     pub(super) fn tell_revoked(&self, revocations: &[Revocation]) {
         if let Ok(Encoded::Frame(order)) = Frame::Order(revoked::encode(revocations)).encode() {
             self.push(order);
         }
     }
 
-    /// Waits until the member's certificate is not taken any more, and a moment longer, so that it hears why.
+    /// Completes shortly after the member's certificate has been rejected. The delay lets the revocation
+    /// reach the member.
     pub(super) async fn cut(&self) -> Refusal {
         self.cut.notified().await;
         tokio::time::sleep(BEAT).await;

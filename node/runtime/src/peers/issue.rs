@@ -12,16 +12,16 @@ use zeroize::Zeroizing;
 
 use super::Identity;
 
-/// How long certificates are valid. They are renewed by hand, and nobody thinks of it in time.
+/// How long certificates are valid. The period is long because renewal is manual and easily forgotten.
 pub const VALIDITY: Duration = Duration::days(3650);
 
-/// A CA's name is this and the cluster's id.
+/// The prefix of a CA's common name. The cluster ID follows it.
 pub(super) const CA_NAME: &str = "Holdfast CA of ";
 
-/// They are valid from so long before they are made: members' clocks may be behind.
+/// Certificates are backdated by this much, because a member's clock may be behind.
 pub const BACK_DATED: Duration = Duration::days(1);
 
-/// From when until when a certificate is valid.
+/// A certificate's validity period.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     not_before: OffsetDateTime,
@@ -29,7 +29,7 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// [`BACK_DATED`], and [`VALIDITY`] long.
+    /// Returns a period of [`VALIDITY`] that starts [`BACK_DATED`] before `now`.
     pub fn starting_at(now: OffsetDateTime) -> Self {
         let not_before = now - BACK_DATED;
         Self {
@@ -38,7 +38,7 @@ impl Validity {
         }
     }
 
-    /// [`BACK_DATED`], and for so many days from now.
+    /// Returns a period from [`BACK_DATED`] before `now` until `days` after it.
     pub fn lasting(now: OffsetDateTime, days: u16) -> Self {
         Self {
             not_before: now - BACK_DATED,
@@ -46,30 +46,28 @@ impl Validity {
         }
     }
 
-    /// The last day.
+    /// Returns the expiry date.
     pub fn ends(&self) -> Date {
         self.not_after.date()
     }
 }
 
-/// A certificate and its key, as files hold them. `Debug` shows no key.
+/// A certificate and its private key, both PEM-encoded. `Debug` omits the key.
 pub struct Issued {
-    /// PEM.
     pub certificate: String,
-    /// PEM.
     pub key: Zeroizing<String>,
 }
 
-/// Who signs for a cluster.
+/// A cluster's certificate authority.
 pub struct Authority {
     cluster_id: String,
     issuer: Issuer<'static, KeyPair>,
-    /// Its own, PEM.
+    /// The CA's own certificate, PEM-encoded.
     certificate: String,
 }
 
 impl Authority {
-    /// With a new key.
+    /// Creates a CA with a new key.
     pub fn new(cluster_id: &str, validity: Validity) -> Result<Self, rcgen::Error> {
         let (params, key) = (ca_params(cluster_id, validity), KeyPair::generate()?);
         let certificate = params.self_signed(&key)?.pem();
@@ -80,9 +78,10 @@ impl Authority {
         })
     }
 
-    /// One that was made by [`Self::new`], from what its files hold, PEM. What it then issues shows whether they belong together.
+    /// Loads a CA that [`Self::new`] created from its PEM certificate and key. A mismatch between the two
+    /// shows only when an issued certificate is verified.
     pub fn open(cluster_id: &str, certificate: String, key: &str) -> Result<Self, rcgen::Error> {
-        // What it signs with is the key and the name; its validity stands in its own certificate.
+        // Signing uses only the CA's key and name, so this validity is a placeholder.
         let validity = Validity::starting_at(OffsetDateTime::UNIX_EPOCH + BACK_DATED);
         let key = KeyPair::from_pem(key)?;
         Ok(Self {
@@ -92,7 +91,7 @@ impl Authority {
         })
     }
 
-    /// Its own certificate and key.
+    /// Returns the CA's own certificate and key.
     pub fn issued(&self) -> Issued {
         Issued {
             certificate: self.certificate.clone(),
@@ -100,7 +99,7 @@ impl Authority {
         }
     }
 
-    /// For a node: a new key, and a certificate that names it, for both sides of a stream.
+    /// Creates a key and a certificate for a node, valid for both TLS client and server use.
     pub fn issue(&self, node: NodeId, validity: Validity) -> Result<Issued, rcgen::Error> {
         let identity = Identity {
             cluster_id: self.cluster_id.clone(),
@@ -109,7 +108,7 @@ impl Authority {
         self.issue_to(&identity, validity)
     }
 
-    /// For whomever: a CA may serve several clusters.
+    /// Issues a certificate for any identity, because a CA may serve several clusters.
     pub fn issue_to(&self, identity: &Identity, validity: Validity) -> Result<Issued, rcgen::Error> {
         let name = format!("node {} of {}", identity.node, identity.cluster_id);
         let mut params = params(&name, validity);

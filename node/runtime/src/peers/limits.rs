@@ -2,59 +2,63 @@
 
 use std::time::Duration;
 
-/// Octets of a frame that carries a Raft message. A longer one goes in parts; a longer frame ends the stream on which
-/// it arrives.
+/// Maximum bytes in a frame that carries a Raft message. Longer messages are sent in parts. Receiving a
+/// longer frame closes the connection.
 pub const RAFT_FRAME_OCTETS_MAX: usize = 2 * 1024 * 1024;
 
-/// Octets of a Raft message, a snapshot of the largest table. A longer one is not sent, and ends the stream on which it
-/// arrives.
+/// Maximum bytes in a Raft message, enough for a snapshot of the largest table. A longer message is not sent,
+/// and receiving one closes the connection.
 pub const RAFT_OCTETS_MAX: usize = 512 * 1024 * 1024;
 
-/// Octets of a part of a long Raft message: what a heartbeat may have to wait for, 2 ms at 1 Gbit/s.
+/// Bytes in each part of a long Raft message. A heartbeat may have to wait for one part, which takes 2 ms at
+/// 1 Gbit/s.
 pub const PART_OCTETS: usize = 256 * 1024;
 
-/// Octets beyond which a Raft message is long and goes in parts.
+/// A Raft message with more bytes than this is sent in parts.
 pub const LONG_OCTETS_MIN: usize = 4 * PART_OCTETS;
 
-/// Octets of long Raft messages that wait for one member. More are dropped, but one is always taken.
+/// Maximum queued bytes of long Raft messages per member. Further messages are dropped, but an empty queue
+/// always accepts one.
 pub const LONG_OCTETS_MAX: usize = RAFT_FRAME_OCTETS_MAX;
 
-/// Octets of any other frame: a datagram of 64 KiB with what a relay adds.
+/// Maximum bytes in a non-Raft frame: a 64 KiB datagram plus the relay header.
 pub const FRAME_OCTETS_MAX: usize = 70_000;
 
-/// Octets of frames, long Raft messages apart, that wait for one member. More are dropped: what matters is sent again by its owner.
+/// Maximum queued bytes per member, excluding long Raft messages. Further frames are dropped, and senders
+/// retransmit the important ones.
 pub const QUEUE_OCTETS_MAX: usize = 64 * 1024 * 1024;
 
-/// Octets that wait for one member beyond which no packets of subscribers are added: what a heartbeat may have to wait for
-/// behind them. More are dropped, as by any full queue on a packet's way.
+/// Subscriber packets are dropped when a member's queue exceeds this many bytes, which bounds how long they
+/// can delay a heartbeat.
 pub const PASSED_OCTETS_MAX: usize = PART_OCTETS;
 
-/// Octets that wait for one member beyond which probes go as datagrams alone.
+/// Heartbeats are sent only over UDP while a member's queue exceeds this many bytes.
 pub const PROBE_QUEUE_MAX: usize = 16 * 1024;
 
-/// Octets of a datagram as handed in: it must pass any path unfragmented once it is sealed.
+/// Maximum payload bytes in a datagram. After encryption it must fit any path without fragmentation.
 pub const DATAGRAM_OCTETS_MAX: usize = 1_200;
 
-/// From the SYN until both have said Hello. Longer attempts are given up.
+/// Time limit for a connection's setup, from the SYN until both sides have sent their Hello.
 pub const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Wait between two attempts to reach a member: doubles from the first to the second.
+/// The initial and the maximum delay between connection attempts. The delay doubles after each attempt.
 pub const REDIAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// A stream with nothing to say carries an empty frame at this interval.
+/// An idle connection sends an empty frame at this interval.
 pub const BEAT: Duration = Duration::from_millis(200);
 
-/// A stream from which nothing came for so long has ended: seven beats were lost.
+/// A connection is closed when nothing has arrived for this long, which is seven missed keepalives.
 pub const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
-/// Octets sent and not acknowledged for so long end the stream (TCP_USER_TIMEOUT).
+/// A connection is closed when sent data stays unacknowledged for this long (TCP_USER_TIMEOUT).
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1_200);
 
-/// Connections being set up at once: from members' addresses, and as many from all others.
+/// Maximum concurrent handshakes from members' addresses. All other addresses share a separate limit of the
+/// same size.
 pub const HANDSHAKES_MAX: usize = 32;
 
-/// Two processes that run as one node are shown for so long after the second was last refused.
+/// How long the warning about two processes with one node ID is shown after the last rejection.
 pub const DOUBLED_MEMORY: Duration = Duration::from_secs(60);
 
-/// A refusal of one kind is logged once in this time, with how many there were.
+/// Each kind of rejection is logged at most once per interval, with the number of suppressed messages.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(30);

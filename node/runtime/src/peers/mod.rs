@@ -56,25 +56,25 @@ pub(crate) mod proto {
     include!(concat!(env!("OUT_DIR"), "/holdfast.peers.rs"));
 }
 
-/// What the connections need to know.
+/// The settings of the peer transport.
 #[derive(Clone, Debug)]
 pub struct PeersConfig {
     /// This node's id.
     pub node: NodeId,
-    /// Where and as whom.
+    /// The listen address, the cluster ID and the paths of the credentials.
     pub cluster: ClusterConfig,
-    /// All members; this node's own entry is passed over.
+    /// All members. This node's own entry is ignored.
     pub members: Vec<MemberConfig>,
-    /// What we say of ourselves.
+    /// The Hello that this node sends.
     pub hello: Hello,
     /// Counts `peers_*_total`.
     pub metrics: Arc<Metrics>,
-    /// The file with the certificates that are not taken.
+    /// The file that lists the revoked certificates.
     pub revoked: PathBuf,
 }
 
 impl PeersConfig {
-    /// From a node's configuration; `None` for a cluster of one.
+    /// Builds the settings from a node's configuration. Returns `None` for a standalone node.
     pub fn of(
         config: &Config,
         boot: u64,
@@ -105,103 +105,107 @@ impl PeersConfig {
     }
 }
 
-/// What each side says first on a stream.
+/// The first message that each side sends on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// As in the certificate.
+    /// Must match the cluster ID in the certificate.
     pub cluster_id: String,
-    /// As in the certificate.
+    /// Must match the node ID in the certificate.
     pub node: NodeId,
-    /// Version of the program, for people.
+    /// The sender's software version, for display only.
     pub program: String,
-    /// Oldest version of commands and records that it can apply.
+    /// Oldest version of commands and records that the sender can apply.
     pub oldest_version: u32,
-    /// Newest version of commands and records that it can apply.
+    /// Newest version of commands and records that the sender can apply.
     pub newest_version: u32,
     /// Digest of the part of the configuration that all members must share.
     pub configuration: Vec<u8>,
-    /// Random, another one for each process.
+    /// The boot ID: a random number that identifies the sender's process.
     pub boot: u64,
-    /// Which cluster it belongs to by its log.
+    /// The generation of the cluster to which the sender's log belongs.
     pub lineage: Lineage,
-    /// What its log and its table say.
+    /// The membership according to the sender's log and table.
     pub past: Past,
 }
 
-/// What a node remembers of the cluster. Empty where it has no log yet, and from programs that do not tell.
+/// The cluster membership that a node has stored. It is empty if the node has no log yet, or if its release
+/// does not send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// The members of the Raft group, in order.
+    /// The members of the Raft group, sorted.
     pub group: Vec<NodeId>,
-    /// The nodes that have run, in order.
+    /// The nodes that have run in this cluster, sorted.
     pub known: Vec<NodeId>,
-    /// Those of the group that have no vote yet.
+    /// The members that are not voters yet.
     pub learners: Vec<NodeId>,
 }
 
-/// Who hears of what peers do. Called on the peers thread, one call at a time: an implementation must not block.
+/// Callbacks for peer messages and connection changes. They are called one at a time on the peers thread, and
+/// must not block.
 pub trait PeerEvents: Send + Sync + 'static {
-    /// A frame, in the order in which `from` sent them; but a Raft message of more than [`limits::LONG_OCTETS_MIN`] octets may
-    /// come later than what was sent after it.
+    /// Handles a frame. Frames arrive in the order in which `from` sent them, except that later frames may
+    /// overtake a Raft message longer than [`limits::LONG_OCTETS_MIN`].
     fn on_frame(&self, from: NodeId, frame: Frame);
 
-    /// A datagram that `from`'s running process sealed; perhaps out of order, never twice.
+    /// Handles an authenticated datagram from the running process of `from`. Datagrams may be reordered, but
+    /// are never duplicated.
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>);
 
-    /// From now on frames to the node are sent. A reconnection has the same `boot`, a new process another one.
+    /// Called when the outbound connection to the node is ready. `hello.boot` is unchanged after a reconnect,
+    /// and differs for a new process.
     fn on_up(&self, node: NodeId, hello: Hello);
 
-    /// Frames to the node are not sent any more (`refused` is false), or nobody listens at its address: its process is
-    /// gone (`refused` is true, once until it is up again). The second may follow the first or come alone.
+    /// Called with `refused` false when the outbound connection is lost. Called with `refused` true, once per
+    /// outage, when the node's host refuses connections, which means that its process has exited. The second
+    /// call can occur without the first.
     fn on_down(&self, node: NodeId, refused: bool);
 
-    /// `node` belongs to a later generation of the cluster, which was recovered without us.
+    /// Called when `node` belongs to a later generation of the cluster, which was recovered without this
+    /// node.
     fn on_superseded(&self, node: NodeId);
 }
 
 /// A member as `holdfast status` shows it.
 #[derive(Clone, Debug)]
 pub struct PeerStatus {
-    /// As configured.
     pub member: MemberConfig,
-    /// What it said of itself when it was last connected.
+    /// The Hello of the member's most recent connection.
     pub hello: Option<Hello>,
-    /// How long the stream to it has been ready; `None` while it is not.
+    /// The uptime of the outbound connection, or `None` while it is down.
     pub connected: Option<Duration>,
-    /// Whether its stream to us is ready.
+    /// Whether the inbound connection from the member is up.
     pub heard: bool,
-    /// What it showed us.
+    /// The certificate that the member presented.
     pub certificate: Option<Fingerprint>,
-    /// Octets waiting to be written.
+    /// Bytes waiting to be written.
     pub queued_octets: usize,
-    /// Why the last attempt to reach it failed, or the last stream ended.
+    /// Why the last connection attempt failed, or the last connection ended.
     pub last_error: Option<String>,
-    /// That another process of it was lately refused, and what to do about it.
+    /// A warning, with its remedy, if another process with this node ID was recently rejected.
     pub doubled: Option<String>,
 }
 
 impl PeerStatus {
-    /// Whether its host answers that no process listens.
+    /// Returns whether the last attempt ended with "connection refused".
     pub fn refuses_connections(&self) -> bool {
         self.connected.is_none() && self.last_error == Some(stream::Ended::Nobody.to_string())
     }
 }
 
-/// Why there are no connections at all.
+/// Why the peer transport could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Certificate, key or CA.
+    /// The certificate, the key or the CA is unusable.
     #[error("{0}")]
     Credentials(String),
-    /// TCP or UDP.
+    /// The TCP or UDP socket could not be bound.
     #[error(
         "cannot listen for other members on {address} ([cluster] listen): {source}; check that this host has \
          the address and that no other holdfast process uses it"
     )]
     Listen {
-        /// As configured.
+        /// The configured listen address.
         address: std::net::SocketAddr,
-        /// What the system said.
         source: std::io::Error,
     },
     /// The thread could not be started.

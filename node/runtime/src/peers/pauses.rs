@@ -1,8 +1,8 @@
-//! Detects relayed messages that were delayed in a member's stream, and that would now restart a call's setup. This
-//! module is pure.
+//! Detects relayed messages that were delayed in a member's connection, and that would now restart a call's
+//! setup. This module does no I/O.
 //!
-//! A member sends something at least every [`super::limits::BEAT`]. A longer silence means that the network, the sender
-//! or this node has stalled, and that the frames which follow it are old.
+//! A member sends a frame at least every [`super::limits::BEAT`]. A longer pause means that the network, the
+//! sender or this node has stalled, and that the frames which follow it are old.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub struct StreamPauses {
 }
 
 impl StreamPauses {
-    /// For a stream whose first frame arrived at `opened`.
+    /// Creates the state for a connection whose first frame arrived at `opened`.
     pub fn new(opened: Duration) -> Self {
         Self {
             last_frame: opened,
@@ -33,8 +33,8 @@ impl StreamPauses {
         }
     }
 
-    /// Whether the frame that was noted last must be dropped. TCP needs several round trips to deliver its backlog, so
-    /// frames count as old for [`SETUP_LIFE`] after a pause.
+    /// Returns whether the most recent frame must be dropped. TCP needs several round trips to deliver its
+    /// backlog, so frames are treated as old for [`SETUP_LIFE`] after a pause.
     pub fn is_stale(&self, relay: &Relay) -> bool {
         self.resumed
             .is_some_and(|resumed| self.last_frame < resumed + SETUP_LIFE)

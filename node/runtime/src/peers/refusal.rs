@@ -12,31 +12,31 @@ use crate::metrics::{Counter, Metrics};
 
 const LOG_TARGET: &str = "holdfast::peers::refusal";
 
-/// Why a stream is refused. The text says what to do about it.
+/// Why a connection is rejected. The message includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    /// Its certificate is none of ours.
+    /// The peer's certificate is invalid or not from this cluster's CA.
     #[error("{0}")]
     Certificate(String),
-    /// Its certificate is sound and says another cluster.
+    /// The certificate is valid, but names another cluster.
     #[error(
         "the peer belongs to the cluster \"{found}\", but this node belongs to \"{ours}\"; compare [cluster] \
          id and the certificates"
     )]
     Cluster { ours: String, found: String },
-    /// Its certificate says a node that the configuration does not.
+    /// The certificate names a node that is not in the configuration.
     #[error(
         "the peer is node {0}, which has no [[member]] section on this node; add it to the configuration of \
          all members, or stop it"
     )]
     Stranger(NodeId),
-    /// Its certificate says that it is us.
+    /// The certificate names this node.
     #[error(
         "the peer claims to be node {0}, which is this node's ID; each node needs its own certificate and \
          must run only once"
     )]
     Ourselves(NodeId),
-    /// Its certificate says a node that is connected from elsewhere.
+    /// The certificate names a node that is already connected from another address.
     #[error(
         "two processes run as node {node}, at {first} and at {second}, and the second is refused; stop one \
          of them, or give each its own [node] id and certificate"
@@ -46,13 +46,13 @@ pub(super) enum Refusal {
         first: IpAddr,
         second: IpAddr,
     },
-    /// Its key was stolen.
+    /// The certificate is on the revocation list.
     #[error(
         "the peer's certificate was revoked; run \"holdfast cluster certificate DIR --node {0} --replace\" \
          on the host that has the CA, copy the new files to node {0}, and reload that node"
     )]
     Revoked(NodeId),
-    /// It comes from where it does not belong.
+    /// The source address is not the member's configured address.
     #[error(
         "the peer claims to be node {node} and connects from {found}, but its [[member]] address is \
          {expected}; correct the [[member]] address, or set [cluster] listen on node {node} to that address. \
@@ -63,13 +63,14 @@ pub(super) enum Refusal {
         expected: IpAddr,
         found: IpAddr,
     },
-    /// Another member listens there.
+    /// A different member answered at the address.
     #[error("node {found} answers at the address of node {wanted}; check the [[member]] addresses")]
     OtherNode { wanted: NodeId, found: NodeId },
-    /// It belongs to the cluster as it was before, or as it is after, it was recovered from one node.
+    /// The cluster was recovered from one node, and only one side of this connection belongs to the new
+    /// generation.
     #[error("{}", generation_text(*.node, *.earlier))]
     Generation { node: NodeId, earlier: bool },
-    /// What it sends is not what members send.
+    /// The peer violated the protocol.
     #[error("{0}")]
     Protocol(String),
 }
@@ -86,7 +87,6 @@ fn generation_text(node: NodeId, earlier: bool) -> String {
 }
 
 impl Refusal {
-    /// Where it is counted.
     pub(super) fn counter(&self) -> Counter {
         match self {
             Self::Certificate(_) | Self::Revoked(_) => Counter::PeersRefusedCertificate,
@@ -102,15 +102,15 @@ impl Refusal {
     }
 }
 
-/// Counts refusals, and logs one of each kind in a while: a stranger must not fill the disk with our log.
+/// Counts rejections and rate-limits their log messages, so that an unknown host cannot fill the disk.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// One for each counter that has been used: when it was last logged, and how many were not.
+    /// For each counter in use, the time of its last log message and the number of messages suppressed since.
     kinds: Mutex<Vec<(Counter, Instant, u64)>>,
 }
 
 impl Refusals {
-    /// Notes that what is at `address` was refused.
+    /// Records that the peer at `address` was rejected.
     pub(super) fn note(&self, metrics: &Metrics, address: SocketAddr, refusal: &Refusal) {
         let counter = refusal.counter();
         metrics.count(counter);
@@ -119,7 +119,7 @@ impl Refusals {
         }
     }
 
-    /// Counts, and says so now and then.
+    /// Increments `counter`, and logs `text` subject to the rate limit.
     pub(super) fn note_plain(&self, metrics: &Metrics, counter: Counter, text: impl fmt::Display) {
         metrics.count(counter);
         if let Some(others) = self.due(counter) {
@@ -127,7 +127,7 @@ impl Refusals {
         }
     }
 
-    /// Whether it is time to log, and how many were not logged since the last time.
+    /// Returns the number of suppressed messages if a message may be logged now, and otherwise `None`.
     fn due(&self, counter: Counter) -> Option<u64> {
         let now = Instant::now();
         let mut kinds = self.kinds.lock().expect("never poisoned: held for arithmetic");

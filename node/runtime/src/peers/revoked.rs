@@ -20,13 +20,15 @@ use serde::{Deserialize, Serialize};
 
 use super::refusal::Refusal;
 
-/// Certificates that may be on the list. It only grows; one a year is much.
+/// Maximum number of revoked certificates. The list never shrinks, but even one entry per year would be a
+/// lot.
 pub const REVOKED_MAX: usize = 1_024;
 
-/// First octet of the order by which members tell each other; who does not know it passes it over. See `members` for the others.
+/// The type octet of a revocation message. Releases that do not support it ignore it. See `members` for other
+/// types.
 const REVOKED: u8 = 0xd5;
 const NO_FINGERPRINT: &str = "a fingerprint has 64 hexadecimal digits";
-/// Octets of a revocation as it is sent.
+/// Length of one encoded revocation.
 const OCTETS: usize = 32 + 8 + 8;
 
 /// SHA-256 over a certificate (DER), written in hexadecimal digits as `openssl x509 -fingerprint -sha256` does, without its colons.
@@ -34,19 +36,18 @@ const OCTETS: usize = 32 + 8 + 8;
 #[serde(try_from = "String", into = "String")]
 pub struct Fingerprint([u8; 32]);
 
-/// A certificate that is not to be taken.
+/// An entry of the revocation list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revocation {
-    /// Which.
     pub certificate: Fingerprint,
-    /// For whom it was made; 0: not known.
+    /// The node for which the certificate was issued, or 0 if unknown.
     pub node: NodeId,
-    /// Seconds since 1970 when it was revoked.
+    /// The Unix time of the revocation, in seconds.
     pub since: u64,
 }
 
 impl Fingerprint {
-    /// Of a certificate.
+    /// Computes a certificate's fingerprint.
     pub fn of(certificate: &CertificateDer<'_>) -> Self {
         let digest = ring::digest::digest(&ring::digest::SHA256, certificate);
         Self(digest.as_ref().try_into().expect("SHA-256 has 32 octets"))
@@ -96,7 +97,7 @@ impl From<Fingerprint> for String {
     }
 }
 
-/// The list of this node.
+/// This node's revocation list and its file.
 #[derive(Debug)]
 pub(super) struct Revoked {
     all: ArcSwap<BTreeMap<Fingerprint, Revocation>>,
@@ -105,7 +106,7 @@ pub(super) struct Revoked {
 }
 
 impl Revoked {
-    /// As the file has it; none, if there is no file.
+    /// Loads the list. A missing file is an empty list.
     pub(super) fn open(file: PathBuf) -> io::Result<Self> {
         let text = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -119,7 +120,7 @@ impl Revoked {
         })
     }
 
-    /// All, in the order of their fingerprints.
+    /// Returns all entries, sorted by fingerprint.
     pub(super) fn all(&self) -> Vec<Revocation> {
         self.all.load().values().copied().collect()
     }
@@ -129,7 +130,7 @@ impl Revoked {
         !all.is_empty() && all.contains_key(&Fingerprint::of(certificate))
     }
 
-    /// Whether a certificate for `node` may be taken.
+    /// Returns an error if this certificate of `node` is revoked.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>, node: NodeId) -> Result<(), Refusal> {
         match self.has(certificate) {
             true => Err(Refusal::Revoked(node)),
@@ -137,7 +138,7 @@ impl Revoked {
         }
     }
 
-    /// Adds those that are not on the list yet, and gives them, once they are on the disk.
+    /// Adds entries, writes the list to disk, and returns the entries that were new.
     pub(super) fn add(&self, more: &[Revocation]) -> io::Result<Vec<Revocation>> {
         let file = self.file.lock().expect("nothing panics with it locked");
         let mut all = BTreeMap::clone(&self.all.load());
@@ -161,7 +162,7 @@ fn named(file: &std::path::Path, what: &dyn fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {what}", file.display()))
 }
 
-/// Whole or not at all.
+/// Replaces the file atomically.
 fn write(file: &std::path::Path, all: &BTreeMap<Fingerprint, Revocation>) -> io::Result<()> {
     let next = file.with_extension("next");
     let mut written = fs::File::create(&next)?;
@@ -187,7 +188,7 @@ fn read(line: &str) -> Option<(Fingerprint, Revocation)> {
     Some((revocation.certificate, revocation))
 }
 
-/// As it is sent.
+/// Encodes revocations for another member.
 pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
     let mut octets = vec![REVOKED];
     for revocation in revocations {
@@ -198,7 +199,7 @@ pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
     octets
 }
 
-/// As it came; `None` if it is another order, or makes no sense.
+/// Decodes a message. Returns `None` if it is malformed or of another type.
 pub(super) fn decode(octets: &[u8]) -> Option<Vec<Revocation>> {
     let (revocations, []) = octets.strip_prefix(&[REVOKED])?.as_chunks::<OCTETS>() else {
         return None;

@@ -16,36 +16,37 @@ use super::limits::{FRAME_OCTETS_MAX, RAFT_FRAME_OCTETS_MAX, SILENCE_MAX, UNACKN
 use super::refusal::Refusal;
 use super::tls::{self, Identity};
 
-/// Octets by which the buffer of a frame grows at the least: its length is believed only as far as it arrives.
+/// A frame is read in chunks of this many bytes, so that its untrusted length prefix cannot force a large
+/// allocation.
 const READ_OCTETS: usize = 64 * 1024;
 
-/// Why a stream is not there, or not any more.
+/// Why a connection failed or ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ended {
-    /// Nobody listens there.
+    /// Nothing listens at the member's address.
     #[error(
         "connection refused; check that the member is running and that its [[member]] address is correct"
     )]
     Nobody,
-    /// Its name does not lead anywhere.
+    /// The member's DNS name does not resolve.
     #[error("cannot resolve the [[member]] host name {0}: {1}")]
     Nowhere(String, String),
-    /// The network, or the other process ended.
+    /// The network failed, or the peer's process exited.
     #[error("{0}")]
     Io(io::Error),
-    /// The other end did not take our certificate.
+    /// The peer rejected this node's certificate.
     #[error("the peer refused this node; see the peer's log for the reason")]
     RefusedUs,
-    /// Nothing came for too long.
+    /// The connection timed out.
     #[error(
         "the peer does not answer; check that it is running, that its [[member]] address is correct and that \
          firewalls allow TCP and UDP"
     )]
     Silent,
-    /// The other end closed it in order.
+    /// The peer closed the connection cleanly.
     #[error("the peer closed the connection")]
     Closed,
-    /// We do not want the other end.
+    /// This node rejected the peer.
     #[error("{0}")]
     Refused(#[from] Refusal),
 }
@@ -67,7 +68,7 @@ impl From<io::Error> for Ended {
     }
 }
 
-/// A dead peer is to be noticed within two seconds, whether or not there is something to send.
+/// Sets the TCP options that detect a dead peer within two seconds, even on an idle connection.
 pub(super) fn set_options(stream: &TcpStream) -> io::Result<()> {
     let second = Duration::from_secs(1);
     stream.set_nodelay(true)?;
@@ -81,7 +82,7 @@ pub(super) fn set_options(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))
 }
 
-/// The next message: its octets are read as they come, and no more than its kind may have.
+/// Reads the next frame incrementally, and enforces the size limit for its type.
 pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Received, Ended> {
     let mut length = [0; LENGTH_OCTETS];
     exactly(stream, &mut length).await?;
@@ -120,7 +121,6 @@ fn too_long(length: usize) -> Ended {
     Refusal::Protocol(format!("a frame of {length} bytes is too long")).into()
 }
 
-/// Says who we are.
 pub(super) async fn write_hello(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello) -> Result<(), Ended> {
     let octets = frame::encode_hello(hello)
         .map_err(|error| Refusal::Protocol(format!("cannot encode the local Hello message: {error}")))?;
@@ -129,7 +129,7 @@ pub(super) async fn write_hello(stream: &mut (impl AsyncWrite + Unpin), hello: &
     Ok(())
 }
 
-/// Hears who the other end is; it must be who its certificate says.
+/// Reads the peer's Hello, and checks it against the identity in the peer's certificate.
 pub(super) async fn read_hello(
     stream: &mut (impl AsyncRead + Unpin),
     certified: &Identity,
@@ -149,11 +149,11 @@ pub(super) async fn read_hello(
     }
 }
 
-/// The certificate that the other end has shown, with those between it and the CA; not empty.
+/// The peer's certificate, followed by its intermediate certificates. It is never empty.
 #[derive(Clone, Debug)]
 pub(super) struct Shown(pub(super) Vec<CertificateDer<'static>>);
 
-/// Whose certificate the other end has shown.
+/// Returns the peer's identity and certificate chain.
 pub(super) fn certified<Data>(
     connection: &rustls::ConnectionCommon<Data>,
 ) -> Result<(Identity, Shown), Ended> {
@@ -165,7 +165,7 @@ pub(super) fn certified<Data>(
     Ok((Identity::of(certificate)?, Shown(owned.collect())))
 }
 
-/// For IPv6 sockets that IPv4 members are to be reached from.
+/// Converts `address` to an IPv4-mapped address if it is IPv4 and `local` is IPv6.
 pub(super) fn reachable_from(local: SocketAddr, address: SocketAddr) -> SocketAddr {
     match (local, address) {
         (SocketAddr::V6(_), SocketAddr::V4(v4)) => {

@@ -20,7 +20,7 @@ use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::peers::thread";
 
-/// What is opened before the thread starts, so that a mistake is told to whoever starts it.
+/// The listening sockets. They are opened before the thread starts, so that the caller gets any error.
 pub(super) struct Sockets {
     tcp: TcpListener,
     pub(super) udp: UdpSocket,
@@ -38,7 +38,8 @@ impl Sockets {
     }
 }
 
-/// Starts it: who comes by `to_dial` is dialled until he is hung up on. It ends when the other end of `stop` is dropped.
+/// Starts the peers thread. It keeps a connection to each member from `to_dial` until that member is removed,
+/// and exits when the sender of `stop` is dropped.
 pub(super) fn start(
     shared: Arc<Shared>,
     sockets: Sockets,
@@ -76,7 +77,7 @@ pub(super) fn start(
             tokio::spawn(keep("datagrams", move || {
                 receive(udp.clone(), shared.clone(), events.clone())
             }));
-            // Nothing is ever sent: it ends when the other end is dropped.
+            // No value is ever sent. This completes when the sender is dropped.
             stop.await.unwrap_or_default();
         });
         // Dropping the runtime ends all tasks, and each removes its connection.
@@ -100,7 +101,7 @@ fn dial(member: Arc<Member>, shared: Arc<Shared>, events: Arc<dyn PeerEvents>) {
     }));
 }
 
-/// Begins a task anew when it panics: one broken peer must not silence the others.
+/// Runs a task and restarts it after a panic, so that one faulty peer cannot cut off the others.
 async fn keep<F>(name: &'static str, task: impl Fn() -> F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -114,13 +115,13 @@ where
     }
 }
 
-/// Opens datagrams for ever.
+/// Receives and decrypts datagrams forever.
 async fn receive(socket: Arc<tokio::net::UdpSocket>, shared: Arc<Shared>, events: Arc<dyn PeerEvents>) {
-    // One octet more than may come, so that a longer one is seen to be longer.
+    // The extra byte reveals oversized datagrams.
     let mut buffer = [0; SEALED_OCTETS_MAX + 1];
     loop {
         let Ok((length, address)) = socket.recv_from(&mut buffer).await else {
-            // ICMP's word on what we sent, or no memory: neither is a reason to stop, nor to spin.
+            // An ICMP error for an earlier send, or a lack of memory. Continue, but do not spin.
             tokio::time::sleep(Duration::from_millis(1)).await;
             continue;
         };

@@ -22,17 +22,15 @@ use webpki::{EndEntityCert, KeyUsage};
 use super::refusal::Refusal;
 use super::revoked::Revoked;
 
-/// Who a certificate is for.
+/// The cluster and the node that a certificate names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Of the cluster.
     pub cluster_id: String,
-    /// Of the node.
     pub node: NodeId,
 }
 
 impl Identity {
-    /// As it stands in a certificate.
+    /// Returns the URI for the certificate's subject alternative name.
     pub fn uri(&self) -> String {
         format!("holdfast://{}/node/{}", self.cluster_id, self.node)
     }
@@ -43,11 +41,12 @@ impl Identity {
             cluster_id: cluster_id.to_owned(),
             node: node.parse().ok()?,
         };
-        // One way to write it: no sign, no leading zero.
+        // Accept only the canonical form, without a sign or leading zeros.
         (identity.uri() == uri).then_some(identity)
     }
 
-    /// The one that a certificate names, whoever signed it. Two are as bad as none.
+    /// Reads the identity from a certificate without verifying the signature. The certificate must name
+    /// exactly one node.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Refusal> {
         let parsed = EndEntityCert::try_from(certificate)
             .map_err(|error| Refusal::Certificate(format!("cannot parse the certificate: {error}")))?;
@@ -66,27 +65,27 @@ impl Identity {
     }
 }
 
-/// Which side of a stream a certificate is used on.
+/// Whether a certificate is used by the TLS client or the TLS server.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
     Dialler,
     Acceptor,
 }
 
-/// What our own CA has signed.
+/// Verifies certificates against the cluster's CA.
 pub(super) struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trust {
-    /// `anchors` are the CA's.
     pub(super) fn new(anchors: Vec<TrustAnchor<'static>>) -> Self {
         let algorithms = ring::default_provider().signature_verification_algorithms;
         Self { anchors, algorithms }
     }
 
-    /// Whether a certificate is signed by the CA, within its time and fit for the role; if so, whose it is.
+    /// Verifies a certificate's signature, validity period and key usage for `role`, and returns its
+    /// identity.
     pub(super) fn identify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -116,7 +115,7 @@ impl Trust {
 }
 
 impl Credentials {
-    /// Whether nothing of it has changed.
+    /// Returns whether the chain, the CAs and the key are all equal.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let key = |credentials: &Self| credentials.key.secret_der().to_vec();
         self.chain == other.chain
@@ -131,7 +130,7 @@ impl fmt::Debug for Trust {
     }
 }
 
-/// Ends every explanation that depends on the time.
+/// The suffix of every error message that a wrong clock can cause.
 pub(super) const SYNCHRONIZE: &str = "synchronize the clocks with NTP";
 
 fn explain(error: &webpki::Error) -> String {
@@ -167,7 +166,7 @@ fn explain(error: &webpki::Error) -> String {
     }
 }
 
-/// Coarsely, so that one reason has one text, which is logged once.
+/// Formats a duration coarsely, so that the error text stays the same and is logged only once.
 fn rounded(seconds: u64) -> String {
     match seconds {
         0..5_400 => "about an hour or less".to_owned(),
@@ -176,16 +175,15 @@ fn rounded(seconds: u64) -> String {
     }
 }
 
-/// Who may be at the other end.
+/// The identities that are acceptable for the peer of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Expected {
-    /// Ours.
+    /// This node's identity.
     pub(super) own: Identity,
     /// Ids of the other members.
     pub(super) members: Arc<[NodeId]>,
-    /// Whom we dialled.
+    /// The member that an outbound connection must reach.
     pub(super) dialled: Option<NodeId>,
-    /// What is not taken from anybody.
     pub(super) revoked: Arc<Revoked>,
 }
 
@@ -213,7 +211,7 @@ impl Expected {
     }
 }
 
-/// Judges the other end's certificate during the handshake, so that it learns of the refusal by an alert.
+/// Verifies the peer's certificate during the handshake, so that a rejected peer gets a TLS alert.
 #[derive(Debug)]
 struct Verifier {
     trust: Arc<Trust>,
@@ -321,17 +319,17 @@ impl ClientCertVerifier for Verifier {
     }
 }
 
-/// A certificate with those between it and the CA, and its key.
+/// This node's certificate chain, private key and trusted CAs.
 #[derive(Debug)]
 pub(super) struct Credentials {
     pub(super) trust: Arc<Trust>,
     pub(super) chain: Vec<CertificateDer<'static>>,
-    /// Its `Debug` shows nothing of the key.
+    /// The `Debug` output of this type omits the key.
     pub(super) key: PrivateKeyDer<'static>,
 }
 
 impl Credentials {
-    /// For dialling `expected.dialled`.
+    /// Builds the TLS configuration for connecting to `expected.dialled`.
     pub(super) fn dialler(&self, expected: Expected) -> Result<Arc<ClientConfig>, Error> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -343,7 +341,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    /// For whoever dials us.
+    /// Builds the TLS configuration for inbound connections.
     pub(super) fn acceptor(&self, expected: Expected) -> Result<Arc<ServerConfig>, Error> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -365,7 +363,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The refusal behind a failed handshake. `None`: the connection itself failed, or the other end refused us.
+/// Returns why this node rejected a handshake, or `None` if the connection failed or the peer rejected this
+/// node.
 pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
     let error = error.get_ref()?.downcast_ref::<Error>()?;
     Some(match error {

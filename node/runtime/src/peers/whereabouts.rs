@@ -12,7 +12,8 @@ use super::stream::Ended;
 use crate::config::MemberAddress;
 
 impl Member {
-    /// Where it was last found; unspecified while its name has led nowhere yet.
+    /// Returns the member's last known address. The IP address is unspecified until its DNS name has been
+    /// resolved.
     pub(super) fn address(&self) -> SocketAddr {
         match &self.config.load().address {
             MemberAddress::At(address) => *address,
@@ -23,7 +24,7 @@ impl Member {
         }
     }
 
-    /// Finds out where its name leads now. Where no name server answers, it counts as where it was.
+    /// Resolves the member's DNS name. If the lookup fails, the previous address stays in use.
     pub(super) async fn look_up(&self, listen: SocketAddr) -> Result<(), Ended> {
         let config = self.config.load_full();
         match found(&config.address, listen, None).await {
@@ -39,19 +40,20 @@ impl Member {
 }
 
 impl Shared {
-    /// A member with a name that comes from elsewhere may have moved there, or have several addresses.
+    /// Resolves a member's DNS name again when it connects from an unexpected address. It may have moved, or
+    /// have several addresses.
     pub(super) async fn follow(&self, member: &Member, from: IpAddr) {
         let from = from.to_canonical();
         if member.address().ip().to_canonical() != from {
             let config = member.config.load_full();
-            // Whoever is not where the name leads is refused by that.
+            // If the name does not resolve to `from`, the connection is rejected later.
             if let Some(Ok(ip)) = found(&config.address, self.listen, Some(from)).await {
                 member.found.store(Some(Arc::new(ip)));
             }
         }
     }
 
-    /// The others take this node from where its own name leads, so it has to dial from there.
+    /// Resolves this node's own DNS name. Other members accept its connections only from that address.
     pub(super) async fn look_up_own(&self) {
         let name = self.own_name.load_full();
         if let Some(name) = name.filter(|_| self.listen.ip().is_unspecified())
@@ -62,7 +64,7 @@ impl Shared {
     }
 }
 
-/// Where a name leads, or why it leads nowhere; `None` of an address. Of several the one that is `wanted`.
+/// Resolves a DNS name, and prefers `wanted` among several results. Returns `None` for a literal IP address.
 async fn found(
     address: &MemberAddress,
     listen: SocketAddr,
@@ -85,7 +87,7 @@ async fn found(
     })
 }
 
-/// The first that can be reached from where we listen.
+/// Returns the first address in a family that the listen address supports.
 fn pick(listen: SocketAddr, mut found: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
     let takes_both = listen.is_ipv6() && listen.ip().is_unspecified();
     let is_ipv4 = listen.ip().to_canonical().is_ipv4();

@@ -1,5 +1,5 @@
-//! The table thread's notes for accounting: when each session is due for an interim update, and that a new record is
-//! pending.
+//! Tracks when each session is due for an interim accounting update, and signals new pending accounting
+//! records.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -13,28 +13,28 @@ use tokio::sync::Notify;
 use super::stop_times::StopTimes;
 use crate::aaa::accounting::interim::{Interims, Session};
 
-/// See the module.
+/// The accounting state that the table thread derives from applied changes.
 #[derive(Debug, Default)]
 pub struct AccountingNotes {
     interims: Mutex<Interims>,
-    /// Seconds, of sessions that have no interval of their own; 0: none.
+    /// The default interim interval in seconds, or 0 for none.
     interval_s: AtomicU32,
     closed_before: AtomicU64,
     followed_before: AtomicU64,
-    /// The last Stop of each of the newest sessions that have ended, by its number.
+    /// The sequence number of the last Stop record of each recently ended session.
     stops: Mutex<HashMap<SessionIds, u64>>,
-    /// Records that were dropped undelivered since this was last asked.
+    /// The records that were dropped undelivered since the last [`Self::take_lost`].
     lost: Mutex<Vec<u64>>,
     news: Notify,
-    /// The real ends of sessions that were cleared during an outage.
+    /// The actual end times of sessions that were cleared during an outage.
     pub stop_times: Arc<StopTimes>,
 }
 
-/// Stops whose numbers are remembered; twice as many at times.
+/// The Stops among this many recent records are remembered. The map is pruned at twice this size.
 const STOPS: u64 = 32_768;
 
 impl AccountingNotes {
-    /// Follows a change of the table.
+    /// Updates the state after a change of the table.
     pub(super) fn follow(&self, table: &Table, effect: &Effect) {
         match effect {
             Effect::SessionChanged {
@@ -73,13 +73,14 @@ impl AccountingNotes {
         }
     }
 
-    /// The number of the Stop with which a session has ended, unless that is long ago. It may be confirmed by now.
+    /// Returns the sequence number of a recently ended session's Stop record, which may already be confirmed.
     pub fn stop_of(&self, session: SessionIds) -> Option<u64> {
         let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
         stops.get(&session).copied()
     }
 
-    /// Sessions without an interval of their own have this one from the next [`Self::rebuild`] on. Whether that is another one than before.
+    /// Sets the default interim interval, which takes effect at the next [`Self::rebuild`]. Returns whether
+    /// it has changed.
     pub fn set_interval(&self, interval_s: u32) -> bool {
         self.interval_s.swap(interval_s, Relaxed) != interval_s
     }
@@ -100,13 +101,13 @@ impl AccountingNotes {
         panics::note_done();
     }
 
-    /// The sessions, of all nodes, that are due at this table time, `max` at most.
+    /// Removes and returns up to `max` sessions, of any owner, that are due at this table time.
     pub fn take_due(&self, now_ms: u64, max: usize) -> Vec<SessionIds> {
         self.interims().take_due(now_ms, max)
     }
 
-    /// The effects of the records below this number have reached the node. The table may already have later ones,
-    /// because the effects of a large entry take several rounds.
+    /// Returns the sequence number below which this node has processed the effects of all records. The table
+    /// may already have later records, because the effects of a large entry take several rounds.
     pub fn followed_before(&self) -> u64 {
         self.followed_before.load(Relaxed)
     }
@@ -126,17 +127,18 @@ impl AccountingNotes {
         self.interims().retry(session, at_ms);
     }
 
-    /// Records that the table has dropped undelivered since this was last asked.
+    /// Returns the records that the table has dropped undelivered since the last call.
     pub fn take_lost(&self) -> Vec<u64> {
         std::mem::take(&mut *self.lost())
     }
 
-    /// A record has become owed since this was last asked.
+    /// Waits until a new accounting record has become pending since the last call.
     pub async fn news(&self) {
         self.news.notified().await;
     }
 
-    /// Of the sessions whose Stops have lower numbers this node has said its last word, once it has said all that it counts now.
+    /// Returns a record sequence number. For sessions whose Stop is below it, this node's current traffic
+    /// counters are final.
     pub fn closed_before(&self) -> u64 {
         self.closed_before.load(Relaxed)
     }
@@ -151,7 +153,7 @@ impl AccountingNotes {
     }
 
     fn interims(&self) -> MutexGuard<'_, Interims> {
-        // Each change of it is whole or leaves a session out of the schedule.
+        // Poisoning is harmless: an interrupted change at worst leaves one session out of the schedule.
         self.interims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

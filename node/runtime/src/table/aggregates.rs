@@ -1,4 +1,4 @@
-//! Which aggregates a session is in, and the state of the aggregates that the threads of a node share.
+//! Assigns sessions to aggregate rate limits, and holds the aggregates' state that a node's threads share.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,14 +10,14 @@ use crate::config::{AggregateTerms, Config};
 use crate::dataplane::rate::{AGGREGATES_MAX, Aggregates, Membership};
 use crate::lns::kind::{Leg, SessionKind};
 
-/// See the module.
+/// The numbers, counters and status of this node's aggregates.
 #[derive(Debug)]
 pub struct AggregateState {
-    /// What the packet threads read and count.
+    /// The limits and counters that the packet threads use.
     pub packets: Arc<Aggregates>,
     /// For reports: the aggregates with their numbers, in the order of the configuration.
     status: ArcSwap<Vec<(u8, AggregateStatus)>>,
-    /// The name that has each number, from 1 on.
+    /// The aggregates' names. An aggregate's number is its index plus one.
     names: Mutex<Vec<String>>,
 }
 
@@ -50,7 +50,8 @@ impl AggregateState {
         at as u8 + 1
     }
 
-    /// The aggregates of a session in a tunnel of this `[[lac]]`. A switched session counts once, as the subscriber's leg.
+    /// Returns the aggregates of a session in a tunnel of this `[[lac]]`. A switched session is counted once,
+    /// on its inbound leg.
     pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> Membership {
         match SessionKind::of(row) {
             SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
@@ -66,7 +67,7 @@ impl AggregateState {
         self.status.store(Arc::new(status));
     }
 
-    /// The status of the aggregates whose number is wanted.
+    /// Returns the status of the aggregates whose number `is_wanted` selects.
     pub fn status(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<AggregateStatus> {
         let all = self.status.load();
         all.iter()

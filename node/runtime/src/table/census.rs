@@ -6,12 +6,12 @@ use holdfast_protocol::TunnelId;
 
 use crate::lns::kind::{Leg, SessionKind};
 
-/// See the module. It counts the sessions that are listed to operators.
+/// Session counts by tunnel and state. Only the sessions that are listed to operators are included.
 #[derive(Debug, Default)]
 pub struct Census(DashMap<(TunnelId, &'static str), u64>);
 
 impl Census {
-    /// A session has come, changed or gone.
+    /// Updates the counts for a session that was added, changed or removed.
     pub(super) fn replace(&self, tunnel: TunnelId, before: Option<&SessionRow>, after: Option<&SessionRow>) {
         let key = |row| SessionKind::of(row).is_listed().then(|| (tunnel, state(row)));
         let (before, after) = (before.and_then(key), after.and_then(key));
@@ -36,7 +36,7 @@ impl Census {
             .any(|state| self.0.contains_key(&(tunnel, *state)))
     }
 
-    /// Each tunnel and [`state`] that has sessions, with their number.
+    /// Returns the non-zero session counts by tunnel and [`state`].
     pub fn counts(&self) -> Vec<((TunnelId, &'static str), u64)> {
         self.0
             .iter()

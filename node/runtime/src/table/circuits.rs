@@ -13,7 +13,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use crate::dataplane::ethernet::{Attachment, Stations};
 pub use crate::members::trunks::TrunkFaults;
 
-/// See the module.
+/// The Ethernet pseudowires by name, and the L2TPv3 tunnels by peer.
 #[derive(Debug, Default)]
 pub struct CircuitIndex {
     known: Mutex<Known>,
@@ -34,27 +34,27 @@ struct Known {
     last_generation: u64,
 }
 
-/// What is known about one pseudowire.
+/// The state of one pseudowire.
 #[derive(Clone, Debug, Default)]
 pub struct CircuitStatus {
-    /// Its sessions, by generation. There are several only until the older ones are cleared.
+    /// The pseudowire's sessions, by generation. There are several only until the older ones are cleared.
     pub sessions: BTreeSet<(u64, SessionIds)>,
-    /// Why the last one ended, or why the peer was refused since.
+    /// Why the last session ended, or why a later request of the peer was refused.
     pub last_end: Option<Arc<Reason>>,
-    /// Why a request of the peer was refused that may have been meant for this pseudowire.
+    /// The reason for refusing a peer's request that may have been meant for this pseudowire.
     pub unmatched: Option<Arc<Reason>>,
     /// The end of the sequence numbers that its earlier sessions have reserved.
     pub numbers_used: u64,
-    /// The hosts behind the peer. They outlast a session.
+    /// The MAC addresses behind the peer. They are kept across sessions.
     pub stations: Option<Arc<Stations>>,
 }
 
-/// The trunks of the cluster.
+/// The trunk faults of all members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkView {
-    /// Of this node.
+    /// This node's faults.
     pub own: TrunkFaults,
-    /// Of the other members that are alive.
+    /// The faults of the other live members.
     pub others: BTreeMap<holdfast_cluster::NodeId, TrunkFaults>,
 }
 
@@ -69,12 +69,11 @@ impl TrunkView {
 }
 
 impl CircuitIndex {
-    /// Changes whenever a session, an owner or a trunk has changed.
+    /// Returns a counter that increases whenever a session, an owner or a trunk changes.
     pub fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
 
-    /// What is known about the pseudowire with this name.
     pub fn get(&self, name: &str) -> CircuitStatus {
         self.lock().by_name.get(name).cloned().unwrap_or_default()
     }
@@ -98,7 +97,7 @@ impl CircuitIndex {
             .collect()
     }
 
-    /// The generation that makes a new session win against all known ones.
+    /// Returns a generation that gives a new session precedence over all known sessions.
     pub fn next_generation(&self) -> u64 {
         self.lock().last_generation + 1
     }
@@ -137,12 +136,12 @@ impl CircuitIndex {
         }
     }
 
-    /// `None` until the trunks have been checked.
+    /// Returns the trunk faults, or `None` before the first check.
     pub fn trunks(&self) -> Option<Arc<TrunkView>> {
         self.trunks.load_full()
     }
 
-    /// Publishes the result of a check.
+    /// Publishes the result of a trunk check.
     pub fn set_trunks(&self, view: TrunkView) {
         if self.trunks.load().as_deref() != Some(&view) {
             self.trunks.store(Some(Arc::new(view)));
@@ -150,7 +149,7 @@ impl CircuitIndex {
         }
     }
 
-    /// Forgets what is known about pseudowires and peers that are no longer configured.
+    /// Removes the entries of pseudowires and peers that are no longer configured.
     pub fn retain(&self, is_name: impl Fn(&str) -> bool, is_peer: impl Fn(IpAddr) -> bool) {
         let mut known = self.lock();
         known
@@ -163,7 +162,7 @@ impl CircuitIndex {
         self.changes.fetch_add(1, Relaxed);
     }
 
-    /// Returns the pseudowire's stations.
+    /// Adds or updates a pseudowire's session, and returns the pseudowire's MAC address table.
     pub(super) fn put(&self, ids: SessionIds, row: &EthernetRow, is_open: bool) -> Arc<Stations> {
         self.note_change();
         let mut known = self.lock();
@@ -224,7 +223,8 @@ impl CircuitIndex {
         }
     }
 
-    /// Forgets the sessions and tunnels that are not in a table which has replaced the earlier one.
+    /// Prunes the index after a snapshot has replaced the table: removes all tunnels, and the sessions that
+    /// no longer exist.
     pub(super) fn retain_rows(&self, is_session: impl Fn(SessionIds) -> bool) {
         let mut known = self.lock();
         known.tunnels.clear();

@@ -13,27 +13,27 @@ use crate::lns::Now;
 use crate::members::Members;
 use crate::metrics::Metrics;
 
-/// See the module. Cheap to copy: all of it is shared.
+/// Handles to the node's shared components. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct Common {
-    /// The configuration in force; a reload swaps it.
+    /// The active configuration. A reload replaces it.
     pub config: Arc<ArcSwap<Config>>,
-    /// The way to the session table.
+    /// Sends proposals and queries to the session table.
     pub table: TableHandle,
-    /// Who is where.
+    /// The indexes of tunnels and sessions.
     pub directory: Arc<Directory>,
-    /// The way to the packet threads.
+    /// Sends messages to the packet threads.
     pub dataplane: Arc<Dataplane>,
     /// The kernel's IPsec state.
     pub ipsec: Arc<ipsec::Monitor>,
-    /// The other members of the cluster; `None` for a node alone.
+    /// The other members of the cluster, or `None` on a standalone node.
     pub members: Option<Arc<Members>>,
     /// Counters and limits.
     pub metrics: Arc<Metrics>,
 }
 
 impl Common {
-    /// The clocks now.
+    /// Returns the current time on each clock.
     pub fn now(&self) -> Now {
         self.table.published().now(clock::since_boot())
     }

@@ -27,46 +27,48 @@ const LOG_TARGET: &str = "holdfast::table::detector";
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
 pub struct Own {
-    /// Under which it has taken its groups.
+    /// The incarnation under which this process has taken its groups.
     pub incarnation: u64,
-    /// The last log entry that the whole node knows of. The leader grants a lease only to a node that knows which groups it has lost.
+    /// The last log entry whose effects have reached the whole node. The leader grants a lease only to a node
+    /// that has processed the loss of any groups.
     pub applied: u64,
-    /// Of its threads.
+    /// The health of this node's threads.
     pub health: Health,
 }
 
-/// What a look at the members came to, where this node leads.
+/// The result of one round of failure detection. The first three fields are set only on the leader.
 #[derive(Debug, Default)]
 pub struct Judged {
-    /// Groups that are to go to others.
+    /// The group reassignments to propose.
     pub assigns: Vec<Assign>,
-    /// The next step towards the timers that the members need.
+    /// The next adjustment of the cluster's timers to propose.
     pub timers: Option<Timers>,
-    /// Who is to lead in place of this node, which steps aside.
+    /// The member to which this degraded node should transfer the leadership.
     pub next_leader: Option<NodeId>,
     /// Until when this node may forward user data, whether it leads or not.
     pub forward_until: Duration,
-    /// Until when this node knows which addresses nobody has.
+    /// Until when this node's table is current enough to treat an address as unassigned.
     pub knows_until: Duration,
 }
 
-/// The part that the table's thread runs.
+/// Drives [`Liveness`] on the table thread, and publishes its results.
 #[derive(Debug)]
 pub struct Membership {
     node: NodeId,
     witness_leadership: WitnessLeadership,
     members: Arc<Members>,
     liveness: Liveness,
-    /// As the others are told.
+    /// The cluster generation in this node's Hello.
     lineage: Lineage,
     metrics: Arc<Metrics>,
     isolation: Isolation,
-    /// As last said to the others.
+    /// The stored membership in this node's Hello.
     past: Past,
 }
 
 impl Membership {
-    /// A failure detector that probes at once. `boot` is another number for each process.
+    /// Creates a failure detector that sends its first heartbeats at once. `boot` must be unique to this
+    /// process.
     pub fn new(
         node: NodeId,
         boot: u64,
@@ -92,7 +94,7 @@ impl Membership {
         }
     }
 
-    /// What this node knows about the members.
+    /// Returns this node's view of the members.
     pub fn view(&self) -> &dyn crate::members::ClusterView {
         &*self.members
     }
@@ -101,7 +103,8 @@ impl Membership {
         &self.members
     }
 
-    /// A witness leads only while nobody else can. To be called once a tick of Raft.
+    /// Transfers the leadership away from a witness, which should lead only while no other member can. Call
+    /// this once per Raft tick.
     pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
         let leads_as_witness = self.members.is_witness(self.node) && replica.leadership().is_self;
         if self.witness_leadership.tick(leads_as_witness)
@@ -111,17 +114,17 @@ impl Membership {
         }
     }
 
-    /// The Raft group has other members.
+    /// Applies a change of the Raft group's membership.
     pub fn set_group(&mut self, now: Duration, group: replica::Members) {
         self.liveness.set_members(now, voting(&group));
         self.members.group.store(Arc::new(group));
         self.carry_out();
     }
 
-    /// Takes what came from another member; Raft's messages are the replica's.
+    /// Handles a member's heartbeat or the exit of its process.
     pub fn handle(&mut self, now: Duration, from: FromPeer) {
         match from {
-            // Of the replica and of the table's thread.
+            // The replica and the table thread handle these.
             FromPeer::Raft(_) | FromPeer::Superseded(_) => {}
             FromPeer::Probe(node, octets) => {
                 if self.liveness.handle_message(now, node, &octets).is_err() {
@@ -133,7 +136,8 @@ impl Membership {
         self.carry_out();
     }
 
-    /// Probes who is due, and says which groups must go to somebody else, and whether the lead must.
+    /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
+    /// nodes.
     pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: Own) -> Judged {
         let leadership = replica.leadership();
         self.tell_detector(now, replica, own);
@@ -144,7 +148,7 @@ impl Membership {
         let forward_until = self.isolation.look(now, self.liveness.forward_until());
         let knows_until = self.isolation.knows_until(forward_until);
         if self.lineage != replica.lineage() {
-            // The table came from the cluster that adds this node.
+            // This node is joining a cluster, and has received its table.
             self.lineage = replica.lineage();
             self.members.peers.set_lineage(self.lineage);
         }
@@ -239,7 +243,8 @@ impl Membership {
         rules::assign_command(reassign, term)
     }
 
-    /// An Assign was judged or lost. `applied` is the last log index that was applied then.
+    /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
+    /// time.
     pub fn assign_judged(&mut self, from: NodeId, applied: u64) {
         self.liveness.handle_verdict(from, applied);
     }
@@ -262,7 +267,7 @@ impl Membership {
         }
     }
 
-    /// Tells those who connect from now on.
+    /// Updates the stored membership in the Hello of future connections.
     fn remember(&mut self, past: Past) {
         if self.past != past {
             self.past.clone_from(&past);
@@ -273,7 +278,7 @@ impl Membership {
     fn publish(&self) {
         let fresh = self.liveness.fresh_until().unwrap_or(Duration::MAX);
         let fresh = u64::try_from(fresh.as_millis()).unwrap_or(u64::MAX);
-        // Whoever sees this also sees which groups have gone to others.
+        // Release ordering: a thread that sees this lease also sees which groups have moved to other nodes.
         self.members.fresh_until_ms.store(fresh, Release);
         self.members.applied.store(Arc::new(self.liveness.applied()));
         self.members.horizon.store(self.liveness.horizon(), Relaxed);
@@ -285,7 +290,7 @@ impl Membership {
     }
 }
 
-/// What a replica remembers.
+/// Returns the membership that a replica has stored.
 pub fn past(replica: &Replica) -> Past {
     let members = replica.members();
     Past {
@@ -295,7 +300,6 @@ pub fn past(replica: &Replica) -> Past {
     }
 }
 
-/// Puts it in place of what was known, if that was something else.
 fn note<T: PartialEq>(known: &ArcSwap<T>, now: T) {
     if **known.load() != now {
         known.store(Arc::new(now));

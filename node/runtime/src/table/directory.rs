@@ -50,14 +50,14 @@ use crate::table::users::Users;
 /// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
 pub(super) const LOCKS: usize = 256;
 
-/// What the actors and the operator need to know of a tunnel without asking the table.
+/// The data about a tunnel that actors and operator commands read without a table query.
 #[derive(Clone, Debug)]
 pub struct TunnelFacts {
     /// The LAC's address and port.
     pub peer: SocketAddr,
-    /// Where the LAC sends to.
+    /// The local address to which the LAC sends.
     pub local: Option<SocketAddr>,
-    /// The LAC's ID; 0 until a peer that this side has dialled answers.
+    /// The peer's tunnel ID. In an outbound tunnel it is 0 until the peer answers.
     pub peer_tunnel: u32,
     /// Whether the tunnel uses L2TPv3, or offers it.
     pub is_v3: bool,
@@ -67,17 +67,17 @@ pub struct TunnelFacts {
     pub progress: Progress,
     /// Name of the LAC profile.
     pub profile: Arc<str>,
-    /// As the LAC calls itself.
+    /// The Host Name that the LAC sent.
     pub host_name: Arc<[u8]>,
-    /// The table time of its creation, which tells it from other tunnels that have had its ID.
+    /// The table time of the tunnel's creation, which distinguishes it from earlier tunnels with the same ID.
     pub created_ms: u64,
-    /// As last applied.
+    /// The state in the last applied row.
     pub state: TunnelState,
     /// If this side has opened the tunnel, `profile` names a `[[forward]]` or `[[site]]`.
     pub initiator: Initiator,
-    /// What we have dialled, as it is configured.
+    /// The configured endpoint of an outbound tunnel.
     pub endpoint: Option<Endpoint>,
-    /// What we have said in its SCCRQ, if both ends may open one.
+    /// The Tie Breaker in our SCCRQ, if both ends may open the tunnel.
     pub tie_breaker: Option<u64>,
     /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
     pub answers_calls: bool,
@@ -102,26 +102,26 @@ impl TunnelFacts {
     }
 }
 
-/// What the actors and the operator need to know of a session without asking the table.
+/// The data about a session that actors and operator commands read without a table query.
 #[derive(Clone, Debug)]
 pub struct SessionFacts {
-    /// How the LAC knows the session.
+    /// The encapsulation of data messages to the LAC, with the LAC's IDs.
     pub encapsulation: crate::dataplane::Encapsulation,
     /// Shared with the packet threads.
     pub shared: Arc<SessionShared>,
-    /// The address that its row holds.
+    /// The IPv4 address in the session's row.
     pub address: Option<Ipv4Addr>,
-    /// Lets a search pass over the session without reading its row, which would cost several cache misses.
+    /// Lets a search skip the session without reading its row, which would cost several cache misses.
     pub terms: CallTerms,
-    /// [`crate::lns::kind::is_connecting`] of the row, for the same reason.
+    /// Caches [`crate::lns::kind::is_connecting`], so that a search need not read the row.
     pub is_connecting: bool,
-    /// Its aggregates, by the configuration at the time when the row was last followed.
+    /// The session's aggregates, according to the configuration when the row was last applied.
     pub membership: crate::dataplane::rate::Membership,
     /// Whether its policy has `rate_mode = "police"`.
     pub is_policed: bool,
     /// See [`crate::dataplane::SessionEntry::is_probed`].
     pub is_probed: bool,
-    /// Its row as the table has it; the session's actor shares it.
+    /// The current row, shared with the table and the session's actor.
     pub row: Arc<SessionRow>,
     /// Whether the packet threads have the session; see [`UndecodableRows`].
     pub is_served: bool,
@@ -133,7 +133,7 @@ impl SessionFacts {
     }
 }
 
-/// See the module.
+/// Thread-safe indexes of all tunnels and sessions in the table.
 #[derive(Debug)]
 pub struct Directory {
     peers: DashMap<PeerKey, Known>,
@@ -148,15 +148,15 @@ pub struct Directory {
     names: Names,
     census: Census,
     profiles: DashMap<Arc<str>, ProfileUse>,
-    /// Tunnels of each shard, with those whose first message is being judged. One lock, taken for a few instructions once a
-    /// tunnel: two shards that placed theirs at the same moment would else pick the same one.
+    /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
+    /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
     load_of_shard: Mutex<Vec<usize>>,
     session_count: AtomicUsize,
     tunnel_count: AtomicUsize,
     outside: AtomicUsize,
-    /// Tunnels that we have opened, with their calls, by `[[forward]]` or `[[site]]` and endpoint.
+    /// The outbound tunnels and their call counts, by `[[forward]]` or `[[site]]` and endpoint.
     dialled: Mutex<Dialled>,
-    /// By the session that is passed on: the call of ours that does it, or is to.
+    /// The attempt number and the outbound call of each switched session.
     onward: DashMap<SessionIds, (u32, SessionIds)>,
     passes: Passes,
     lines: SiteStatuses,
@@ -168,19 +168,19 @@ pub struct Directory {
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, Assigned>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
-    /// By accounting id: sessions that are gone and whose traffic is yet to be told.
+    /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
     departed: DashMap<String, Departed>,
 }
 
-/// A session that is gone.
+/// The traffic counters of an ended session.
 #[derive(Clone, Debug)]
 struct Departed {
     shared: Arc<SessionShared>,
-    /// The log entry that removed it.
+    /// The index of the log entry that removed the session.
     index: u64,
 }
 
-/// Tunnels and sessions of one LAC profile.
+/// The numbers of tunnels and sessions of one LAC profile.
 #[derive(Clone, Copy, Debug, Default)]
 struct ProfileUse {
     tunnels: usize,
@@ -188,7 +188,7 @@ struct ProfileUse {
 }
 
 impl Directory {
-    /// Nobody is anywhere.
+    /// Creates an empty directory.
     pub fn new(shards: usize) -> Self {
         Self {
             peers: DashMap::new(),
@@ -221,7 +221,7 @@ impl Directory {
         }
     }
 
-    /// Networks of open sessions that lie in no pool and no block.
+    /// Returns how many networks of open sessions are outside all pools and blocks.
     pub fn outside(&self) -> usize {
         self.outside.load(Relaxed)
     }
@@ -230,32 +230,32 @@ impl Directory {
         self.outside.store(networks, Relaxed);
     }
 
-    /// Sessions in the table. One that is passed on counts once: not the call that carries it.
+    /// Returns the number of sessions, counting each switched session once.
     pub fn sessions(&self) -> usize {
         self.session_count.load(Relaxed)
     }
 
-    /// The same with both legs of each switched session.
+    /// Returns the number of session rows, counting both legs of each switched session.
     pub fn entries(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Tunnels in the table that are not tombstones.
+    /// Returns the number of tunnels, excluding tombstones.
     pub fn tunnels(&self) -> usize {
         self.tunnel_count.load(Relaxed)
     }
 
-    /// Sessions of one LAC profile.
+    /// Returns the number of sessions of one LAC profile.
     pub fn sessions_of_profile(&self, profile: &str) -> usize {
         self.profiles.get(profile).map_or(0, |used| used.sessions)
     }
 
-    /// Tunnels of one LAC profile.
+    /// Returns the number of tunnels of one LAC profile.
     pub fn tunnels_of_profile(&self, profile: &str) -> usize {
         self.profiles.get(profile).map_or(0, |used| used.tunnels)
     }
 
-    /// Which tunnel ids are free.
+    /// Returns the tunnel ID allocator.
     pub fn ids(&self) -> &TunnelIds {
         &self.ids
     }
@@ -270,13 +270,12 @@ impl Directory {
         self.sessions.iter().map(|entry| *entry.key()).collect()
     }
 
-    /// The tunnels that are meant.
+    /// Returns the tunnels that match a predicate.
     pub fn tunnels_where(&self, is_meant: impl Fn(&TunnelFacts) -> bool) -> BTreeSet<TunnelId> {
         let meant = self.tunnels.iter().filter(|facts| is_meant(facts.value()));
         meant.map(|facts| *facts.key()).collect()
     }
 
-    /// What is known of a tunnel.
     pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelFacts> {
         self.tunnels.get(&tunnel).map(|facts| facts.clone())
     }
@@ -299,14 +298,14 @@ impl Directory {
         })
     }
 
-    /// What is known of a session.
     pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
         self.sessions
             .get(&(tunnel, session))
             .map(|facts| SessionFacts::clone(&facts))
     }
 
-    /// The established tunnels of LACs that answer outgoing calls, by profile and in the order of their IDs. Looks at all tunnels.
+    /// Returns the established tunnels of LACs that answer outgoing calls, by profile and sorted by ID. Scans
+    /// all tunnels.
     pub fn callable_tunnels(&self) -> BTreeMap<Arc<str>, Vec<TunnelId>> {
         let mut callable = BTreeMap::<_, Vec<_>>::new();
         for facts in self.tunnels.iter() {
@@ -384,12 +383,12 @@ impl Directory {
         &self.ended
     }
 
-    /// The call by which a session is passed on, or is to be.
+    /// Returns the outbound call of a switched session, which may still be in setup.
     pub fn onward(&self, session: SessionIds) -> Option<SessionIds> {
         self.onward.get(&session).map(|known| known.1)
     }
 
-    /// Calls that we have passed on, which may come back.
+    /// Returns the index of switched calls that detects switching loops.
     pub fn passes(&self) -> &Passes {
         &self.passes
     }
@@ -399,7 +398,8 @@ impl Directory {
         onward::outdated(*self.onward.get(&session)?, (attempt, call))
     }
 
-    /// Sessions that a user has open, `but` not counted. Routers write names in any letter case.
+    /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers
+    /// vary the case.
     pub fn sessions_of_user(&self, user: &[u8], but: SessionIds) -> u32 {
         let open = self.users.count(user);
         let own = self.sessions.get(&but);
@@ -407,7 +407,7 @@ impl Directory {
         open.saturating_sub(u32::from(own))
     }
 
-    /// The newest sessions of a user but this one, the newest first.
+    /// Returns a user's open sessions except `but`, newest first.
     pub fn latest_of_user(
         &self,
         user: &[u8],
@@ -423,7 +423,7 @@ impl Directory {
         facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
     }
 
-    /// Sessions among which are all that have these names.
+    /// Returns a superset of the sessions that have all these identifiers.
     pub fn named(&self, names: &[Name]) -> Vec<SessionIds> {
         self.names.rarest(names)
     }
@@ -439,17 +439,17 @@ impl Directory {
         reserved.or_else(|| self.sessions.get(&session).and_then(|facts| facts.address))
     }
 
-    /// Notes an address that is reserved for a session; gives the one that was before.
+    /// Reserves an address for a session, and returns the previous reservation.
     pub fn reserve(&self, session: SessionIds, address: Ipv4Addr) -> Option<Ipv4Addr> {
         self.reserved.insert(session, address)
     }
 
-    /// Takes a reservation out.
+    /// Removes and returns a session's address reservation.
     pub fn unreserve(&self, session: SessionIds) -> Option<Ipv4Addr> {
         self.reserved.remove(&session).map(|(_, address)| address)
     }
 
-    /// Tunnels that are not on their way out.
+    /// Returns the half-open and established tunnels.
     pub fn live_tunnels(&self) -> Vec<TunnelId> {
         let live = |state| matches!(state, TunnelState::HalfOpen | TunnelState::Established);
         self.tunnels
@@ -459,7 +459,7 @@ impl Directory {
             .collect()
     }
 
-    /// The LACs that have established tunnels, once for each, with the address of ours that they speak to.
+    /// Returns the LAC's address and the local address of each established tunnel.
     pub fn established_lacs(&self) -> impl Iterator<Item = (IpAddr, IpAddr)> + '_ {
         let established = self
             .tunnels
@@ -468,7 +468,7 @@ impl Directory {
         established.filter_map(|facts| Some((facts.peer.ip(), facts.local?.ip())))
     }
 
-    /// The largest IP packet, octets, that gets to each LAC from here, by all ways to it.
+    /// Returns the path MTU to each LAC in bytes, as the minimum over its tunnels.
     pub fn ways(&self) -> BTreeMap<IpAddr, u16> {
         let mut ways = BTreeMap::new();
         for facts in &self.tunnels {
@@ -478,14 +478,14 @@ impl Directory {
         ways
     }
 
-    /// The LAC has acknowledged our StopCCN.
+    /// Records that the LAC has acknowledged our StopCCN.
     pub fn note_heard(&self, tunnel: TunnelId) {
         if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
             facts.heard = true;
         }
     }
 
-    /// Whether none of `these` tunnels is up, nor waits for the acknowledgement of a StopCCN of ours.
+    /// Returns whether all of `these` tunnels are closed or have had their StopCCN acknowledged.
     pub fn all_quiet(&self, these: impl Fn(TunnelId) -> bool) -> bool {
         let mut all = self.tunnels.iter().filter(|facts| these(*facts.key()));
         all.all(|facts| match facts.state {
@@ -495,7 +495,7 @@ impl Directory {
         })
     }
 
-    /// Every tunnel of the table. The table thread may have to wait for `look`.
+    /// Calls `look` for every tunnel. The callback runs under a lock, and can block the table thread.
     pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelFacts)) {
         for entry in &self.tunnels {
             look(*entry.key(), entry.value());
@@ -512,7 +512,7 @@ impl Directory {
         &self.census
     }
 
-    /// What this process counts of a session, there or gone.
+    /// Returns the traffic that this process has counted for a live or ended session.
     pub fn counted(&self, session: SessionIds, acct_session_id: &str) -> Option<SessionTotals> {
         let live = self.sessions.get(&session);
         let live = live.filter(|facts| facts.row.acct_session_id == acct_session_id);

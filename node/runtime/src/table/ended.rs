@@ -1,13 +1,13 @@
-//! Sessions that have just left the table, until their last traffic has been added to the series of their lines.
+//! Queues ended sessions until their final traffic has been added to the line quality time series.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::directory::{SessionFacts, TunnelFacts};
 
-/// Sessions that may wait. They are taken every few seconds.
+/// Maximum queued sessions. The queue is drained every few seconds.
 const WAITING_MAX: usize = 262_144;
 
-/// See the module.
+/// A bounded queue of ended sessions.
 #[derive(Debug, Default)]
 pub struct EndedSessions(Mutex<Option<Ended>>);
 
@@ -15,12 +15,12 @@ pub struct EndedSessions(Mutex<Option<Ended>>);
 #[derive(Debug, Default)]
 pub struct Ended {
     pub sessions: Vec<(TunnelFacts, SessionFacts)>,
-    /// How many more did not fit.
+    /// How many sessions were dropped because the queue was full.
     pub dropped: u64,
 }
 
 impl EndedSessions {
-    /// Nothing is kept before the first call.
+    /// Drains the queue. Sessions are queued only after the first call.
     pub fn take(&self) -> Ended {
         self.lock().replace(Ended::default()).unwrap_or_default()
     }

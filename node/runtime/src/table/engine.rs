@@ -40,7 +40,7 @@ pub struct TableEngine {
     replica: Replica,
     deferred: VecDeque<Deferred>,
     has_ended: bool,
-    /// The last log entry whose effects have all been handed out. The table can be one entry ahead.
+    /// The last log entry whose effects have all been dispatched. The table can be one entry ahead.
     handed_out: u64,
     published: Arc<Published>,
     forwarding: Forwarding,
@@ -59,9 +59,9 @@ pub struct TableEngine {
 /// What [`TableEngine::step`] has done.
 #[derive(Debug)]
 pub enum Step {
-    /// It has handed out this output of the replica.
+    /// This output of the replica was dispatched.
     Output(Output),
-    /// It has applied a log entry or answered a query.
+    /// A log entry was applied or a query was answered.
     Progress,
     /// Nothing is left to do.
     Idle,
@@ -84,7 +84,7 @@ impl std::fmt::Debug for TableEngine {
 }
 
 impl TableEngine {
-    /// `forwarding` has been built from the replica's table.
+    /// Creates the engine. `forwarding` must have been built from the replica's table.
     pub fn new(end: &TableEnd, replica: Replica, forwarding: Forwarding, shards: Vec<ShardSender>) -> Self {
         end.published.adopt(replica.table());
         end.published.accounting.rebuild(replica.table());
@@ -152,7 +152,7 @@ impl TableEngine {
         }
     }
 
-    /// Proposes a command. Its verdict goes to `reply`.
+    /// Proposes a command. Its result goes to `reply`.
     pub fn propose(&mut self, reply: ReplyTo, mut command: ExtendedCommand) {
         if is_planted(Bug::RevisionUnchecked)
             && let (ReplyTo::Change { tunnel, .. }, Some(Kind::ChangeTunnel(change))) =
@@ -167,7 +167,7 @@ impl TableEngine {
             Ok(()) => {
                 self.replies.insert(token, reply);
             }
-            // An identical proposal is pending, and will get the verdict.
+            // An identical proposal is pending, and will get the result.
             Err(ProposeError::Repeated) => self.metrics.count(Counter::ProposalsRepeated),
             Err(ProposeError::Full | ProposeError::TooLarge { .. }) => self.never_judged(reply),
         }
@@ -211,7 +211,7 @@ impl TableEngine {
         std::mem::take(&mut self.decided_assigns)
     }
 
-    /// Has the kernel's routes and the announcements updated.
+    /// Triggers an update of the kernel's routes and the BGP announcements.
     pub fn update_routes(&mut self) {
         let owned = std::mem::take(&mut self.groups_changed).then(|| self.published.own_groups().collect());
         self.forwarding.update_routes(owned);
@@ -344,7 +344,8 @@ impl TableEngine {
         self.note_stop_time(effect);
         let created = self.created_tunnel(effect);
         self.forwarding.follow(now, effect, self.replica.table());
-        // The verdict cannot start the actor: it never arrives if the commit takes longer than the replica waits.
+        // The proposal's result cannot start the actor, because it never arrives if the commit outlasts the
+        // replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.bearing.load(Relaxed)) {
             self.bear(tunnel);
         }
@@ -443,8 +444,8 @@ impl TableEngine {
         self.groups_changed = true;
         let ours = owner == self.published.me;
         let is_new = ours && self.published.owner(group) != owner;
-        // After a snapshot the epoch may be unchanged. Then nothing fences off what the stopped actors have proposed, and
-        // their successors would take the verdicts on those changes for their own.
+        // After a snapshot the epoch may be unchanged. Then nothing fences off the proposals of the stopped
+        // actors, and their successors would take the results of those proposals for their own.
         let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
         self.published.set_owner(group, owner, epoch);
         self.forwarding.set_anchor(group, ours && self.numbers);
@@ -542,7 +543,7 @@ impl TableEngine {
         };
         let (tunnel, input) = match reply {
             ReplyTo::Waiter(waiter) => {
-                // A waiter that gave up needs no answer.
+                // The caller may have stopped waiting.
                 let _ = waiter.send(verdict.clone());
                 return;
             }

@@ -1,33 +1,35 @@
-//! Sizes log entries by the speed at which this node applies changes. This module is pure.
+//! Limits the changes per Raft log entry by the speed at which this node applies them. This module does no
+//! I/O.
 //!
-//! The answer to a HELLO waits for up to two entries of each member. On a slow or overloaded host, full entries would make
-//! that seconds. Waiting for the disk or for other members does not count, because larger entries make up for that.
+//! The answer to a HELLO waits for up to two entries of each member. On a slow or overloaded host, full
+//! entries would make that seconds. Time spent waiting for the disk or for other members is excluded, because
+//! larger entries make up for it.
 
 use std::time::Duration;
 
 use holdfast_cluster::limits::BATCH_COMMANDS_MAX;
 
-/// Changes that an entry always takes. With fewer, syncing the log would cost more than applying it.
+/// Lower limit for an entry's capacity. With fewer changes, syncing the log would cost more than applying it.
 const CAPACITY_MIN: usize = 64;
 /// Applying an entry should take this fraction of the failure timeout: 20 ms by default, and more between distant members.
 const ENTRIES_PER_TIMEOUT: u32 = 15;
 /// Changes in one measurement.
 const SAMPLE_CHANGES: usize = 256;
-/// A round with fewer changes consists mostly of overhead, and says nothing about the speed under load.
+/// Rounds with fewer changes are ignored, because overhead dominates them.
 const ROUND_CHANGES_MIN: usize = 16;
 
 /// What one round of the table's thread has applied.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Round {
-    /// Changes of tunnels, and sessions that have ended.
+    /// The number of tunnel changes and ended sessions.
     pub(super) changes: usize,
-    /// Including the time in which other threads had the CPU.
+    /// The wall-clock duration, including the time in which other threads had the CPU.
     pub(super) time: Duration,
     /// Whether work was left for the next round.
     pub(super) is_cut: bool,
 }
 
-/// See the module.
+/// An adaptive limit on the number of changes in one log entry.
 #[derive(Debug)]
 pub(super) struct EntryCapacity {
     capacity: usize,
@@ -53,7 +55,7 @@ impl EntryCapacity {
         if self.sample.changes >= SAMPLE_CHANGES {
             let Round { changes, time, .. } = std::mem::take(&mut self.sample);
             let fitting = changes as f64 * (failure_timeout / ENTRIES_PER_TIMEOUT).div_duration_f64(time);
-            // It falls quickly and rises slowly, because some kinds of change are cheap.
+            // The capacity falls quickly and rises slowly, because some kinds of change are cheap.
             let fitting = (fitting as usize).clamp(self.capacity / 2, self.capacity + self.capacity / 8);
             self.capacity = fitting.clamp(CAPACITY_MIN, BATCH_COMMANDS_MAX);
         }

@@ -1,5 +1,5 @@
-//! Tells the packet threads which sessions have which filters. The packet threads identify each combination of filters
-//! by a number.
+//! Assigns a number to each combination of filters that sessions use, and builds the filter set that the
+//! packet threads apply for that number.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,14 +15,15 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::table::filter_sets";
 
-/// Combinations of filters and rules that sessions may have at once; one with a further combination passes nothing.
+/// Maximum distinct combinations of filters and rules in use. All packets of a session with a further
+/// combination are dropped.
 pub const COMBINATIONS_MAX: u16 = u16::MAX - 1;
-/// Never told to the packet threads, which let nothing pass for it.
+/// A number for which the packet threads never get a filter set, so they drop all packets.
 const CLOSED: u16 = u16::MAX;
 /// How many missing filters are reported by name. Further ones appear when these have been added.
 const MISSING_NAMED: usize = 32;
 
-/// What a session is held to: names of filters, and rules of its own.
+/// A session's named filters and its per-subscriber rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Combination {
     filters: Vec<String>,
@@ -30,7 +31,7 @@ pub struct Combination {
 }
 
 impl Combination {
-    /// `None` for a session that has none, as most.
+    /// Returns `None` for a session without filters or rules, which is the common case.
     pub fn of(row: &SessionRow) -> Option<Self> {
         let service = row.ppp.as_ref()?.service.as_ref()?;
         let any = !service.filters.is_empty() || !service.rules.is_empty();
@@ -47,12 +48,12 @@ struct Known {
     sessions: usize,
 }
 
-/// Owned by the table's thread.
+/// The reference-counted filter combinations in use. The table's thread owns them.
 #[derive(Debug)]
 pub struct Combinations {
     filters: Arc<Filters>,
     known: HashMap<Combination, Known>,
-    /// Numbers that were given and are free again.
+    /// Released numbers that can be reused.
     free: Vec<u16>,
     /// The filters that the configuration lacks, each with the number of combinations that use it.
     missing: BTreeMap<String, usize>,
@@ -61,7 +62,6 @@ pub struct Combinations {
 }
 
 impl Combinations {
-    /// Of these filters.
     pub fn new(filters: Arc<Filters>, metrics: Arc<Metrics>) -> Self {
         metrics.set_limit(Limit::FilterCombinations, COMBINATIONS_MAX.into());
         Self {
@@ -74,7 +74,8 @@ impl Combinations {
         }
     }
 
-    /// A session has another combination than before: its number, and what the packet threads are to be told first.
+    /// Moves a session from one combination to another. Returns the new combination's number, and any update
+    /// that the packet threads need before that number is used.
     pub fn settle(
         &mut self,
         before: Option<&Combination>,
@@ -92,7 +93,7 @@ impl Combinations {
         (self.number(now), update)
     }
 
-    /// Goes over to other filters: all that the packet threads are to be told.
+    /// Replaces the filter definitions, and returns the updates for the packet threads.
     pub fn replace(&mut self, filters: Arc<Filters>) -> Vec<TableUpdate> {
         self.filters = filters;
         self.missing.clear();

@@ -53,19 +53,20 @@ pub fn limits(row: &SessionRow) -> Limits {
     }
 }
 
-/// What addresses and prefixes are picked from.
+/// The pools of IPv4 addresses and IPv6 prefixes.
 ///
-/// The table thread fails on a poisoned lock, because the pool may be half changed. Other threads
-/// ignore the poison, because they keep running on a frozen node.
+/// The table thread fails on a poisoned lock, because the pool may be half changed. Other threads ignore the
+/// poison, because they keep running on a frozen node.
 #[derive(Clone, Debug)]
 pub struct Stocks {
-    /// IPv4.
+    /// The IPv4 address pools.
     pub pools: Arc<Mutex<Pools>>,
-    /// IPv6.
+    /// The IPv6 prefix pools.
     pub prefixes: Arc<Mutex<Prefixes>>,
 }
 
-/// Owned by the table's thread.
+/// Keeps the forwarding tables, pools, routes and indexes in sync with the session table. The table's thread
+/// owns it.
 #[derive(Debug)]
 pub struct Forwarding {
     packets: Box<dyn PacketPath>,
@@ -74,17 +75,17 @@ pub struct Forwarding {
     stocks: Stocks,
     config: Arc<ArcSwap<Config>>,
     ledger: Option<(Arc<Ledger>, Arc<Metrics>)>,
-    /// What the routers and the kernel are told of.
+    /// The kernel routes and the BGP announcements.
     reach: Reach,
     combinations: Combinations,
     name_servers: NameServers,
-    /// The last log index that the table had applied when it was last followed.
+    /// The table's applied log index at the last update.
     applied: u64,
-    /// When that was, since boot.
+    /// The time of the last update, since boot.
     now: Duration,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
-    /// The groups whose sequenced sessions this node numbers.
+    /// The groups for whose sessions this node assigns data sequence numbers.
     numbered: [bool; 256],
     /// The sequenced sessions of all groups.
     sequenced: BTreeMap<SessionIds, Arc<SessionShared>>,
@@ -94,7 +95,7 @@ pub struct Forwarding {
 }
 
 impl Forwarding {
-    /// Knows nothing of the table yet; see [`Self::rebuild`].
+    /// Creates an empty state. Call [`Self::rebuild`] to load the table.
     pub fn new(
         packets: Box<dyn PacketPath>,
         directory: Arc<Directory>,
@@ -125,18 +126,18 @@ impl Forwarding {
         }
     }
 
-    /// The counters of sessions that come from now on outlive this process.
+    /// Stores the counters of all later sessions in `ledger`, so that they survive a restart.
     pub fn count_in(&mut self, ledger: Arc<Ledger>, metrics: Arc<Metrics>) {
         self.ledger = Some((ledger, metrics));
     }
 
-    /// The tunnels that were established since this was last asked.
+    /// Returns the tunnels that were established since the last call.
     pub fn take_established(&mut self) -> Vec<TunnelId> {
         std::mem::take(&mut self.established)
     }
 
-    /// From this point of the log on, the anchored sessions of `group` get their sequence numbers and MPPE keys from this
-    /// node, or do not.
+    /// Sets whether this node assigns the sequence numbers and MPPE keys of the anchored sessions in `group`,
+    /// from this point of the log on.
     pub fn set_anchor(&mut self, group: Group, here: bool) {
         let was_here = std::mem::replace(&mut self.numbered[group.index()], here);
         if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
@@ -152,17 +153,18 @@ impl Forwarding {
         }
     }
 
-    /// Has the routes and announcements updated. `owned` are this node's groups, if they have changed.
+    /// Triggers an update of the routes and announcements. `owned` are this node's groups, if they have
+    /// changed.
     pub fn update_routes(&mut self, owned: Option<BTreeSet<Group>>) {
         self.reach.flush(owned);
     }
 
-    /// Goes over to other pools.
+    /// Replaces the pools that are routed and announced.
     pub fn set_pools(&mut self, pools: PoolNetworks) {
         self.reach.set_pools(pools);
     }
 
-    /// Goes over to other filters, for the sessions that are there too.
+    /// Replaces the filter definitions, also for existing sessions.
     pub fn set_filters(&mut self, filters: Arc<Filters>) {
         for update in self.combinations.replace(filters) {
             self.packets.update(update);
@@ -176,7 +178,8 @@ impl Forwarding {
         }
     }
 
-    /// Follows the rows of these sessions again, because the configuration has changed their aggregates, rate mode or probing.
+    /// Reapplies the rows of these sessions, because the configuration has changed their aggregates, rate
+    /// mode or probing.
     pub fn regroup(&mut self, sessions: &[SessionIds]) {
         for (tunnel, session) in sessions {
             if let Some(facts) = self.directory.session(*tunnel, *session) {
@@ -190,7 +193,7 @@ impl Forwarding {
         &self.directory
     }
 
-    /// Follows one change of the table, which has applied the log up to `applied`.
+    /// Applies one change of the table. `applied` is the table's applied log index.
     pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
         (self.now, self.applied) = (now, applied);
         match effect {
@@ -273,7 +276,8 @@ impl Forwarding {
             self.follow_carrier(tunnel, row, &facts, before);
         }
         let is_up = before == Some(TunnelState::HalfOpen) && row.state() == TunnelState::Established;
-        // From here on the row has the port and the id of the LNS that we dialled, if it has answered.
+        // The row of an outbound tunnel now has the remote LNS's port and tunnel ID, if that LNS has
+        // answered.
         let is_settled = row.initiator() == Initiator::Local
             && before == Some(TunnelState::HalfOpen)
             && row.state() != TunnelState::HalfOpen;
@@ -285,7 +289,7 @@ impl Forwarding {
             self.established.extend(is_up.then_some(tunnel));
         }
         if before.is_none() || is_settled {
-            // Known before the first packet, whatever it is then.
+            // Set the path MTU before the first packet is forwarded.
             if let Some(mtu) = self.packets.path_mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);
             }
@@ -305,7 +309,8 @@ impl Forwarding {
         }
     }
 
-    /// What was admitted as a new tunnel is one, and counts as such, or comes to nothing.
+    /// Completes the admission of an SCCRQ once the table has accepted or rejected its tunnel. An accepted
+    /// tunnel is then counted through its row.
     pub fn claim_judged(&self, key: &PeerKey, tunnel: TunnelId, accepted: bool) {
         self.directory.claim_judged(key, tunnel, accepted);
         self.admission
@@ -338,7 +343,8 @@ impl Forwarding {
             true => self.put_circuit(ids, row),
             false => self.stop_forwarding(ids),
         }
-        // Before the peer has answered, so that a number that still rings is not called a second time.
+        // Record the call before the peer answers, so that a number that still rings is not called a second
+        // time.
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
         }
@@ -415,7 +421,8 @@ impl Forwarding {
         if !is_served {
             return;
         }
-        // From the ICRQ on: what the subscriber says first may come before the ICCN is accepted.
+        // Add the entry from the ICRQ on, because the subscriber's first frames may arrive before the ICCN is
+        // accepted.
         let name_servers = self.name_servers.of(row);
         let entry = self.entry(tunnel, session, encapsulation, row, shared);
         let limits = match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
@@ -432,7 +439,7 @@ impl Forwarding {
         self.join(ids, row);
     }
 
-    /// A line of our own is over.
+    /// Records the end of a site-to-site session in the site's status.
     fn note_line_over(&self, ids: SessionIds, row: &SessionRow, reason: Option<&Arc<Reason>>) {
         if let Some(site) = SessionKind::of(row).site() {
             let end = LastEnd {
@@ -443,7 +450,7 @@ impl Forwarding {
         }
     }
 
-    /// A tunnel of ours never opened: people want to know why a line is not there.
+    /// Records why a site's outbound tunnel failed to open, so that operators can see why the site is down.
     fn note_not_reached(&self, row: &TunnelRow, endpoint: SocketAddr) {
         if self.config.load().site(&row.profile).is_some() {
             let end = LastEnd {
@@ -454,7 +461,7 @@ impl Forwarding {
         }
     }
 
-    /// The latest call for a session carries it, and no other.
+    /// Links an outbound call to its switched session. Only the most recent call carries the session.
     fn follow_call(&self, ids: SessionIds, row: &SessionRow) {
         if let Some((caller, attempt)) = SessionKind::of(row).caller() {
             self.directory.passes().put(ids, row);
@@ -468,7 +475,7 @@ impl Forwarding {
         }
     }
 
-    /// What comes from a session that is passed on leaves by the call of ours that does it, and the other way, once both are known.
+    /// Connects the two legs of a switched session in the forwarding tables, once both exist.
     fn join(&self, ids: SessionIds, row: &SessionRow) {
         let inbound = SessionKind::of(row).caller();
         let caller = inbound.map_or(ids, |(caller, _)| caller);
@@ -481,7 +488,7 @@ impl Forwarding {
         }
     }
 
-    /// Tells the pools which address the session has from now on, and which no longer.
+    /// Releases the session's old IPv4 address in the pools, and confirms its new one.
     fn settle_addresses(
         &self,
         ids: SessionIds,
@@ -504,7 +511,7 @@ impl Forwarding {
         }
     }
 
-    /// As [`Self::settle_addresses`], for prefixes.
+    /// Releases the session's old IPv6 prefixes in the pools, and confirms its new ones.
     fn settle_prefixes(&self, ids: SessionIds, before: Pair, now: Pair, user: &[u8]) {
         if (before, now) == Default::default() {
             return;
@@ -518,8 +525,9 @@ impl Forwarding {
         prefixes.settle(self.now, self.applied, ids, &user, before, now);
     }
 
-    /// A session that this process sees for the first time. What is reserved may be used up, by another process or node, so ours
-    /// would start behind it, in a block that is reserved by the row's next change.
+    /// Creates the shared state of a session that is new to this process. Another process or node may have
+    /// used the reserved sequence numbers, so this process starts after them, in a block that the row's next
+    /// change reserves.
     fn new_shared(&self, row: &SessionRow) -> Arc<SessionShared> {
         let sequence = SendSequence::elsewhere(row.sequence_reserved);
         if let Some((ledger, metrics)) = &self.ledger {
@@ -531,7 +539,8 @@ impl Forwarding {
         Arc::new(SessionShared::new(self.packets.shards(), sequence))
     }
 
-    /// The number of what the session is held to now; the packet threads are told what it means.
+    /// Returns the number of the session's filter combination, after sending any new filter set to the packet
+    /// threads.
     fn settle_filters(&mut self, before: Option<&SessionRow>, now: Option<&SessionRow>) -> u16 {
         let [before, now] = [before, now].map(|row| row.and_then(Combination::of));
         let (number, update) = self.combinations.settle(before.as_ref(), now.as_ref());
@@ -587,7 +596,7 @@ fn is_plain_call(row: &SessionRow) -> bool {
     row.ppp.is_none() && !row.sequencing_required && matches!(SessionKind::of(row), SessionKind::Terminated)
 }
 
-/// All session ids of a group.
+/// Returns the range that contains all session IDs of a group.
 pub(super) fn sessions_of(group: Group) -> std::ops::RangeInclusive<SessionIds> {
     let first = (u16::from(group.get()) << 8).max(1);
     let ids = |tunnel, session| {

@@ -26,38 +26,35 @@ pub const REQUESTS_MAX: usize = 65_536;
 /// How many messages from other members may wait for the table thread. Further messages are dropped, as on any network.
 const PEER_MESSAGES_MAX: usize = 65_536;
 
-/// See [`TableHandle::ask_soon`].
+/// How long [`TableHandle::ask_soon`] waits for earlier proposals.
 const PROPOSALS_PATIENCE: Duration = Duration::from_millis(200);
 
-/// Where a verdict goes.
+/// Where the result of a proposal is sent.
 #[derive(Debug)]
 pub enum ReplyTo {
     /// To a tunnel's actor: the answer to a change of this revision.
     Change {
-        /// The tunnel.
         tunnel: TunnelId,
-        /// The life under which it was proposed.
+        /// The generation under which the change was proposed.
         life: Life,
         /// The revision that was proposed.
         revision: u64,
     },
     /// To the shard, which starts the tunnel that was created or reclaimed.
     Birth {
-        /// The tunnel.
         tunnel: TunnelId,
         /// The peer's key that was claimed for the tunnel, if the tunnel is new.
         key: Option<PeerKey>,
     },
     /// To a tunnel's actor: the answer to the removal of its tombstone.
     Removal {
-        /// The tunnel.
         tunnel: TunnelId,
     },
     /// To the failure detector: the answer to the reassignment of this member's groups.
     Assign(NodeId),
-    /// To a caller that awaits the verdict.
+    /// To a caller that awaits the result.
     Waiter(oneshot::Sender<Verdict>),
-    /// The verdict is discarded.
+    /// The result is discarded.
     Nobody,
 }
 
@@ -175,8 +172,8 @@ impl TableHandle {
         self.steer(|replica| read(replica.table())).await
     }
 
-    /// For operators, who expect to see the effect of their last command, but need an answer in a mass redial too: waits only
-    /// briefly for earlier proposals.
+    /// Like [`Self::ask`], but waits only briefly for earlier proposals. Operators expect to see the effect
+    /// of their last command, but also need an answer during a mass redial.
     pub async fn ask_soon<R: Send + 'static>(
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
@@ -224,7 +221,8 @@ impl TableHandle {
     }
 }
 
-/// Bounds a queue by its length. A bounded channel would allocate all of its slots at the start.
+/// Sends a message unless the queue already has `most`. A bounded channel would allocate all of its slots at
+/// the start.
 fn offer<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
     queue.len() < most && queue.send(message).is_ok()
 }

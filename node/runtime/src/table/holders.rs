@@ -1,11 +1,13 @@
-//! Decides for which Ethernet pseudowires this node may use the trunk. This module is pure.
+//! Decides for which Ethernet pseudowires this node may use the trunk. This module does no I/O.
 //!
-//! Two nodes on one VLAN would double every broadcast and send each other's frames back to the peer. So:
+//! Two nodes on one VLAN would duplicate every broadcast and send each other's frames back to the peer. The
+//! rules are:
 //!
-//! 1. Of the open sessions for a VLAN, the newest is its *holder*. All nodes find the same one in the table.
-//! 2. A node detaches from the VLAN as soon as it applies the entry that takes the holder away from it.
-//! 3. The holder's owner attaches only once every former owner has detached: it has reported that entry as applied, or the
-//!    leader has waited for its lease to end, or so much time has passed that one of the two must be true.
+//! 1. The newest open session for a VLAN is its *holder*. All nodes derive the same holder from the table.
+//! 2. A node detaches from the VLAN as soon as it applies the entry after which it no longer owns the holder.
+//! 3. The holder's owner attaches only once every former owner has detached: the former owner has reported
+//!    that entry as applied, or the leader has waited for its lease to end, or so much time has passed that
+//!    one of the two must be true.
 //! 4. An attached node uses the trunk only while it has a lease. The packet threads check that.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,13 +22,12 @@ use crate::dataplane::ethernet::{Attachment, Vlan};
 /// A position in the log, and when this node has applied it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Applied {
-    /// The log entry.
     pub index: u64,
-    /// Since boot.
+    /// The time since boot.
     pub at: Duration,
 }
 
-/// See the module.
+/// Tracks which session holds each VLAN or port, and when this node may attach to it.
 #[derive(Debug)]
 pub struct Holders {
     me: NodeId,
@@ -34,19 +35,19 @@ pub struct Holders {
     /// The groups that this process has taken.
     anchored: [bool; Group::COUNT],
     sessions: BTreeMap<SessionIds, (Attachment, u64)>,
-    /// By generation.
+    /// The open sessions of each VLAN or port, sorted by generation.
     candidates: BTreeMap<Attachment, BTreeSet<(u64, SessionIds)>>,
     holders: BTreeMap<Attachment, (SessionIds, NodeId)>,
     /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands for any node.
     leaving: BTreeMap<(u64, NodeId), Duration>,
-    /// This node's holders, with the entry from which they are that.
+    /// This node's holders that are not attached yet, each with the log index at which it became the holder.
     waiting: BTreeMap<SessionIds, u64>,
     attached: BTreeSet<SessionIds>,
     detached: Vec<SessionIds>,
 }
 
 impl Holders {
-    /// No group has an owner yet.
+    /// Creates a state in which no group has an owner.
     pub fn new(me: NodeId) -> Self {
         Self {
             me,
@@ -62,7 +63,7 @@ impl Holders {
         }
     }
 
-    /// A session is open. Its attachment and its generation never change.
+    /// Adds an open session. Its attachment and its generation never change.
     pub fn put(&mut self, applied: Applied, ids: SessionIds, attachment: Attachment, generation: u64) {
         if self
             .sessions
@@ -77,7 +78,6 @@ impl Holders {
         }
     }
 
-    /// A session is gone.
     pub fn remove(&mut self, applied: Applied, ids: SessionIds) {
         let Some((attachment, generation)) = self.sessions.remove(&ids) else {
             return;
@@ -90,7 +90,7 @@ impl Holders {
         self.settle_with_port(applied, attachment);
     }
 
-    /// A group has this owner.
+    /// Records a group's owner.
     pub fn set_owner(&mut self, applied: Applied, group: Group, owner: NodeId) {
         self.owners[group.index()] = owner;
         let of_group = self.sessions.range(super::forwarding::sessions_of(group));
@@ -102,28 +102,30 @@ impl Holders {
         }
     }
 
-    /// Whether this process acts for a group that its node owns.
+    /// Sets whether this process has taken a group that its node owns.
     pub fn set_anchored(&mut self, group: Group, is_anchored: bool) {
         self.anchored[group.index()] = is_anchored;
     }
 
-    /// The leader has waited for the lease of this node to end, and gives it no new one before it has applied this entry.
+    /// Records that the lease of `node` has ended. The leader grants it no new lease before it has applied
+    /// this entry.
     pub fn note_fenced(&mut self, node: NodeId) {
         self.leaving.retain(|(_, leaving), _| *leaving != node);
     }
 
-    /// The table was replaced or loaded, so the former owners are not known.
+    /// Records that the table was replaced or loaded, so that any node may be a former owner.
     pub fn note_history_lost(&mut self, applied: Applied) {
         self.leaving.insert((applied.index, NodeId::NONE), applied.at);
     }
 
-    /// The sessions that must be detached before the last change counts as applied.
+    /// Returns the sessions that must be detached before the last change is reported as applied.
     pub fn take_detached(&mut self) -> Vec<SessionIds> {
         std::mem::take(&mut self.detached)
     }
 
-    /// The sessions that may be attached now. `has_applied` says whether a node, or with `NONE` every other member, has
-    /// applied an entry. After `patience`, a node that has not applied it has no lease either.
+    /// Returns the sessions that may be attached now. `has_applied` returns whether a node, or with `NONE`
+    /// every other member, has applied an entry. After the timeout `patience`, a node that has not applied
+    /// the entry has no lease either.
     pub fn take_attached(
         &mut self,
         now: Duration,
@@ -145,7 +147,8 @@ impl Holders {
         due
     }
 
-    /// A whole port waits until no VLAN of its trunk has a session. The two meet only while the configuration is changed.
+    /// Updates the holders of an attachment and of its port. A pseudowire for the whole port waits until no
+    /// VLAN of its trunk has a session. Both kinds coexist only during a configuration change.
     fn settle_with_port(&mut self, applied: Applied, attachment: Attachment) {
         let port = Attachment {
             vlan: None,

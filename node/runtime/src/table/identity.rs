@@ -1,4 +1,4 @@
-//! What a search can find a session by.
+//! Extracts the fields by which operators can search for a session: user, site, line and addresses.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use crate::aaa::prefixes::of_row;
 use crate::lns::kind::SessionKind;
 use crate::support::{Identity, LineIds};
 
-/// Everything except the LAC, which only the tunnel's row names.
+/// Returns a session's searchable fields, except the LAC, which is only in the tunnel's row.
 pub fn of_session(row: &SessionRow) -> Identity<'_> {
     let address = address(row).map(|address| IpAddr::V4(address).into());
     let [link, delegated] = of_row(row).map(|prefix| prefix.map(IpNet::V6));

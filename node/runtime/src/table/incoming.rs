@@ -22,19 +22,18 @@ use crate::table::over::Event;
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
 
-/// The way in: called on the peers thread, which it must not hold up.
+/// Dispatches the messages of other members. It runs on the peers thread, and must not block.
 #[derive(Debug)]
 pub struct Incoming {
     table: TableHandle,
     shards: Vec<mpsc::Sender<Inbound>>,
     heard: Arc<Heard>,
     metrics: Arc<Metrics>,
-    /// Whom we had a stream to since they were last gone.
+    /// The members that have been connected since their process last exited.
     seen: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Incoming {
-    /// To the table's thread and to the shards' actors.
     pub fn new(
         table: TableHandle,
         shards: Vec<mpsc::Sender<Inbound>>,
@@ -56,7 +55,8 @@ impl Incoming {
     }
 
     fn on_order(&self, from: NodeId, order: &[u8]) {
-        // First: its first octet is a tunnel's, and may be any other message's mark.
+        // Check this first: a disconnect command starts with a tunnel ID, which can look like any other
+        // message's tag.
         if let Some(packet) = relayed::disconnect_from(order) {
             return self.deliver(Some(packet), 0);
         }
@@ -141,7 +141,7 @@ impl Incoming {
         }
     }
 
-    /// Straight to the packet thread of its tunnel.
+    /// Passes an anchored session's packet directly to the packet thread of its tunnel.
     fn on_passed(&self, Passed { tunnel, packet }: Passed) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
         let entrance = self.heard.entrance.get();
@@ -153,7 +153,7 @@ impl Incoming {
         }
     }
 
-    /// To the shard of the packet's tunnel; an SCCRQ, which has none, goes by `spread`.
+    /// Sends a packet to the shard of its tunnel. An SCCRQ has no tunnel, so `spread` selects its shard.
     fn deliver(&self, packet: Option<Inbound>, spread: usize) {
         let shards = self.shards.len();
         let taken = packet.is_some_and(|packet| {
@@ -218,7 +218,7 @@ impl PeerEvents for Incoming {
                 .exchange
                 .freshness
                 .note_exit(clock::since_boot(), node);
-            // A member that was never there has not died.
+            // Report an exit only for a member that was connected before.
             if self.seen().remove(&node) {
                 self.table.from_peer(FromPeer::Gone(node));
             }

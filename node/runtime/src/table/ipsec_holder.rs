@@ -10,8 +10,9 @@ use holdfast_protocol::Group;
 /// The group whose owner announces `[ipsec] addresses`.
 pub const HOLDER_GROUP: Group = Group::new(0);
 
-/// Sorts groups into tiers by how long they follow [`HOLDER_GROUP`] when its owners fail one after another. The groups of
-/// the first tier always follow it. This applies before table version 11, when `Assign` uses rendezvous hashing.
+/// Sorts groups into tiers by how long they keep the same owner as [`HOLDER_GROUP`] when its owners fail one
+/// after another. The groups of the first tier always have the same owner. This applies before table version
+/// 11, when `Assign` uses rendezvous hashing.
 pub fn tiers(groups: &[Group], members: &[NodeId]) -> Vec<Vec<Group>> {
     let mut tiers = vec![Vec::new(); members.len() + 1];
     for group in groups {

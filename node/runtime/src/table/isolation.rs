@@ -10,15 +10,16 @@ use crate::metrics::{Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::table::isolation";
 
-/// How long after it last followed the group a node still says that nobody has an address: a few of the probes by which it follows.
+/// How long after it was last in sync with the leader a node still reports addresses as unassigned. This is a
+/// few heartbeat intervals.
 const KNOWS: Duration = Duration::from_millis(500);
 
-/// Of the table's thread.
+/// Publishes the forwarding deadline, and logs when isolation begins and ends. The table's thread owns it.
 #[derive(Debug)]
 pub(super) struct Isolation {
     members: Arc<Members>,
     metrics: Arc<Metrics>,
-    /// It began, and that was said.
+    /// Whether the current isolation has been logged.
     said: bool,
 }
 
@@ -31,13 +32,13 @@ impl Isolation {
         }
     }
 
-    /// Notes whether this node may forward now, given until when it may (`None`: for ever). Returns that time.
+    /// Publishes and returns the time until which this node may forward. `None` means no limit.
     pub(super) fn look(&mut self, now: Duration, until: Option<Duration>) -> Duration {
         let until = until.unwrap_or(Duration::MAX);
         let isolated = now >= until;
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.members.forward_until_ms.store(until_ms, Relaxed);
-        // A process that has yet to follow the group for the first time was cut off from nothing.
+        // A process that has never been in sync is starting, not isolated.
         let cut_off = isolated && !until.is_zero();
         if cut_off != self.said {
             self.said = cut_off;
@@ -46,7 +47,7 @@ impl Isolation {
         until
     }
 
-    /// Until when this node knows which addresses nobody has, given until when it may forward.
+    /// Returns until when this node may report addresses as unassigned, given its forwarding deadline.
     pub(super) fn knows_until(&self, forward_until: Duration) -> Duration {
         let followed = forward_until.checked_sub(self.members.isolation_limit);
         followed.map_or(Duration::ZERO, |followed| followed.saturating_add(KNOWS))

@@ -11,11 +11,11 @@ use holdfast_protocol::SessionIds;
 /// The status of one site-to-site tunnel.
 #[derive(Clone, Debug, Default)]
 pub struct SiteStatus {
-    /// Its session, from the call on.
+    /// The site's current session, which may still be in setup.
     pub session: Option<SessionIds>,
-    /// All its sessions. There are several only until the spare ones are closed.
+    /// All sessions of the site. There are several only until the redundant ones are closed.
     pub sessions: BTreeSet<SessionIds>,
-    /// How the last one ended, or the last attempt.
+    /// How the last session or connection attempt ended.
     pub last_end: Option<LastEnd>,
 }
 
@@ -29,12 +29,11 @@ impl SiteStatus {
     }
 }
 
-/// See [`SiteStatus::last_end`].
+/// How a site's last session or connection attempt ended.
 #[derive(Clone, Debug)]
 pub struct LastEnd {
-    /// Which address of the far end it was.
+    /// The remote address that was used.
     pub endpoint: Option<SocketAddr>,
-    /// Why.
     pub reason: Arc<Reason>,
 }
 
@@ -47,7 +46,6 @@ impl SiteStatuses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known of the line to this site.
     pub fn get(&self, site: &str) -> SiteStatus {
         self.lock().get(site).cloned().unwrap_or_default()
     }
@@ -59,7 +57,7 @@ impl SiteStatuses {
         line.sessions.insert(session);
     }
 
-    /// A session is over, or (`None`) a tunnel in which there never was one.
+    /// Records the end of a session or, with `None`, of a tunnel that never had a session.
     pub(super) fn end(&self, site: &str, session: Option<SessionIds>, end: LastEnd) {
         let mut lines = self.lock();
         let line = lines.entry(site.to_owned()).or_default();
@@ -67,12 +65,12 @@ impl SiteStatuses {
         line.retain(|ids| Some(ids) != session);
     }
 
-    /// Forgets the sessions that are not in a table that has replaced the earlier one.
+    /// Removes the sessions that no longer exist after a snapshot has replaced the table.
     pub(super) fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
         self.lock().values_mut().for_each(|line| line.retain(&is_there));
     }
 
-    /// The sessions of all lines whose sites are meant.
+    /// Returns the sessions of all sites whose name matches a predicate.
     pub fn sessions(&self, is_meant: impl Fn(&str) -> bool) -> impl Iterator<Item = SessionIds> {
         let lines = self.lock();
         let meant = lines.iter().filter(|(site, _)| is_meant(site));
@@ -80,7 +78,7 @@ impl SiteStatuses {
         sessions.into_iter()
     }
 
-    /// Forgets what sites were called that are none any more.
+    /// Removes the sites that are no longer configured and have no session.
     pub fn forget(&self, is_known: impl Fn(&str) -> bool) {
         self.lock()
             .retain(|site, line| line.session.is_some() || is_known(site));

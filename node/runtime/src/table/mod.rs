@@ -1,14 +1,14 @@
 //! This node's replica of the session table, and everything that the node derives from it.
 //!
 //! ```text
-//!   proposals, queries --handle--> engine (Raft, log, apply) --verdicts, rows--> the shards
+//!   proposals, queries --handle--> engine (Raft, log, apply) --results, rows--> the shards
 //!   other members --incoming--^     |
 //!                                   +--> forwarding: packet threads' tables, directory, pools, routes, filters
 //!                                   +--> published: values that any thread reads without a query
 //! ```
 //!
-//! `thread` drives the engine, and runs the failure detector (`detector`, `isolation`). `reach` computes the routes.
-//! [`Common`] bundles the handles to all of this.
+//! `thread` drives the engine, and runs the failure detector (`failure_detector`, `isolation`). `route_sync`
+//! computes the routes. [`Common`] bundles the handles to all of this.
 
 pub mod accounting_notes;
 pub mod aggregates;
@@ -52,7 +52,7 @@ mod users;
 pub use common::Common;
 pub use handle::{ReplyTo, TableHandle};
 
-/// Node IDs for a log line, such as `1, 2, 3`.
+/// Formats node IDs for a log line, such as `1, 2, 3`.
 fn listed(nodes: &[holdfast_cluster::NodeId]) -> String {
     nodes
         .iter()

@@ -8,14 +8,14 @@ use holdfast_cluster::records::SessionRow;
 
 use crate::lns::rows;
 
-/// Lists before it is looked for the first time which of them nobody has any more.
+/// Minimum number of lists at which unused lists are pruned.
 const FIRST_LOOK: usize = 64;
 
-/// See the module.
+/// Interns the sessions' lists of DNS servers.
 #[derive(Debug)]
 pub struct NameServers {
     known: HashSet<Arc<Vec<IpAddr>>>,
-    /// How many there may be before it is looked again.
+    /// The number of lists at which unused lists are pruned next.
     next_look: usize,
 }
 
@@ -29,7 +29,7 @@ impl Default for NameServers {
 }
 
 impl NameServers {
-    /// Those of a session.
+    /// Returns the shared list of a session's DNS servers.
     pub fn of(&mut self, row: &SessionRow) -> Arc<Vec<IpAddr>> {
         let servers = rows::name_servers(row);
         if let Some(known) = self.known.get(&servers) {

@@ -10,16 +10,18 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use crate::aaa::coa::identify::Name;
 
-/// Before all others.
+/// The smallest IDs, as the lower bound of range queries.
 const FIRST: SessionIds = (
     TunnelId::new(1).expect("not zero"),
     SessionId::new(1).expect("not zero"),
 );
 
-/// See the module. Each name of a session is in one of the two collections, and takes 8 bytes.
+/// Maps identifiers to sessions. Each identifier of a session is in one of the two collections, and takes 8
+/// bytes.
 #[derive(Debug)]
 pub(super) struct Names {
-    /// One session for each name. Most names are unique, and a hash map finds them with fewer cache misses than a tree.
+    /// One session for each identifier. Most identifiers are unique, and a hash map finds them with fewer
+    /// cache misses than a tree.
     first: DashMap<Name, SessionIds>,
     others: Mutex<BTreeSet<(Name, SessionIds)>>,
 }
@@ -34,7 +36,7 @@ impl Default for Names {
 }
 
 impl Names {
-    /// A session has other names than before. A new one had none, and one that is gone has none.
+    /// Updates a session's identifiers. `before` is empty for a new session, and `after` for a removed one.
     pub(super) fn replace(&self, session: SessionIds, before: &[Name], after: &[Name]) {
         if before == after {
             return;
@@ -52,8 +54,9 @@ impl Names {
         }
     }
 
-    /// The sessions that have the rarest of these names: whoever has them all is among them. Thousands may have one in common, so the names are
-    /// followed side by side, as far as the rarest one goes.
+    /// Returns the sessions that have the rarest of these identifiers, a superset of those that have all of
+    /// them. Thousands of sessions may share an identifier, so the lists are read in lockstep until the
+    /// shortest ends.
     pub(super) fn rarest(&self, names: &[Name]) -> Vec<SessionIds> {
         let others = self.others();
         let named = |name: Name| {
@@ -92,7 +95,7 @@ mod tests {
         (tunnel, SessionId::new(session).expect("not zero"))
     }
 
-    /// By user name and accounting id.
+    /// Returns the identifiers for a user name and an Acct-Session-Id.
     fn named(user: &str, id: &str) -> Vec<Name> {
         names(&SessionRow {
             acct_session_id: id.to_owned(),

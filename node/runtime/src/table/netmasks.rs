@@ -1,7 +1,8 @@
-//! Detects that a wide Framed-IP-Netmask describes a network that subscribers share, and not the subnet of one of them.
+//! Detects that a wide Framed-IP-Netmask describes a network that subscribers share, and not the subnet of
+//! one of them.
 //!
-//! Every node sees every session, so each node detects this by itself and withdraws the route without a commit. The
-//! session table only keeps the result for nodes that start later.
+//! Every node sees every session, so each node detects this independently and withdraws the route without a
+//! commit. The session table only keeps the result for nodes that start later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -15,7 +16,7 @@ use ipnet::Ipv4Net;
 
 use crate::lns::netmask;
 
-/// What matters here about a session with an IPv4 address.
+/// The IPv4 address, the user and the netmask of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Subscriber {
     pub(super) address: Ipv4Addr,
@@ -30,9 +31,11 @@ pub(super) struct Subscriber {
 pub struct Netmasks {
     /// The session and the user of each address.
     online: BTreeMap<Ipv4Addr, (SessionIds, u64)>,
-    /// The sessions whose rows have the route. Unless the network is in `shared`, only one user is online in it.
+    /// The sessions whose netmask claims each network. Unless the network is in `shared`, only one user is
+    /// online in it.
     claims: BTreeMap<Ipv4Net, BTreeSet<SessionIds>>,
-    /// Includes `stored`. Beyond [`SHARED_NETWORKS_MAX`], a network is forgotten with its last claim.
+    /// The shared networks, including `stored`. Beyond [`SHARED_NETWORKS_MAX`], a network is removed with its
+    /// last claim.
     shared: BTreeSet<Ipv4Net>,
     stored: SharedNetworks,
     /// `[login] netmask_routes = "all"`.
@@ -47,7 +50,7 @@ impl Netmasks {
         !self.routes_all && self.shared.contains(&network)
     }
 
-    /// All such networks.
+    /// Returns all networks that a netmask must not route.
     pub fn withheld(&self) -> impl Iterator<Item = Ipv4Net> {
         self.shared.iter().copied().filter(|_| !self.routes_all)
     }
@@ -60,7 +63,7 @@ impl Netmasks {
             .filter(|network| !self.is_withheld(*network))
     }
 
-    /// The withheld networks that the table lacks and has room for.
+    /// Returns the withheld networks that are not in the table yet, up to the table's limit.
     pub fn unstored(&self) -> Vec<(Ipv4Addr, u8)> {
         let room = self
             .shared
@@ -86,7 +89,7 @@ impl Netmasks {
         row
     }
 
-    /// Takes over a network that another member has detected.
+    /// Adds a shared network that another member has detected.
     pub fn adopt(&mut self, network: Ipv4Net) {
         if self.shared.len() < SHARED_NETWORKS_MAX {
             self.share(network);
@@ -108,7 +111,7 @@ impl Netmasks {
         }
     }
 
-    /// Follows a change of a session. Returns the networks that it proves to be shared.
+    /// Applies a change of a session. Returns the networks that the change proves to be shared.
     pub(super) fn replace(
         &mut self,
         ids: SessionIds,
@@ -126,7 +129,7 @@ impl Netmasks {
         found
     }
 
-    /// Follows the table and the configuration.
+    /// Applies the table's list of shared networks and the `netmask_routes` setting.
     pub(super) fn follow(&mut self, stored: &SharedNetworks, routes_all: bool) {
         if !Arc::ptr_eq(stored, &self.stored) {
             let before = std::mem::replace(&mut self.stored, stored.clone());

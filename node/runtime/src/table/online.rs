@@ -10,7 +10,8 @@ use crate::logging::Escaped;
 
 const LOG_TARGET: &str = "holdfast::table::online";
 
-/// Says that a subscriber is online. The ids are fields: a span for one line would cost as much as the line.
+/// Logs that a subscriber is online. The IDs are plain fields, because a span would cost as much as the log
+/// line itself.
 pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
     let Some(ppp) = &row.ppp else { return };
     let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());

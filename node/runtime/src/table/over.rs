@@ -11,63 +11,60 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::metrics::{Counter, Metrics};
 
-/// Events that may wait: twice as many as the lines of a large LAC.
+/// Maximum queued events: twice the number of subscriber lines of a large LAC.
 pub const WAITING_MAX: usize = 131_072;
 
-/// See the module.
+/// An event for the writer of the call history.
 #[derive(Debug)]
 pub enum Event {
     /// A subscriber has come online. It takes this queue so that it stays in order with the ends of sessions.
     Online(SessionIds, Arc<SessionRow>),
     /// A session has left the table.
     Over(Over),
-    /// There was none: a LAC or its call was turned away.
+    /// A tunnel or a call was refused before it had a row.
     TurnedAway(Box<TurnedAway>),
-    /// The same for a call, with what its request said about the line.
+    /// A call was refused. The row has the line attributes from its request.
     CallRefused(Box<TurnedAway>, Box<SessionRow>),
-    /// Another member has turned somebody away, and says so.
+    /// The encoded record of a refusal on another member.
     Told(Vec<u8>),
-    /// All that is kept of this user is to be deleted, by an order given here or at another member.
+    /// Delete all records of this user, as requested on this node or on another member.
     Forget(Vec<u8>, Option<oneshot::Sender<Result<u64, String>>>),
-    /// Time has passed: what is old may have to go.
+    /// A periodic tick to expire old records.
     Look,
-    /// Nothing more comes.
+    /// Stop the writer.
     Stop,
 }
 
-/// A session that is over.
+/// A session that has been removed from the table.
 #[derive(Debug)]
 pub struct Over {
-    /// Its tunnel.
     pub tunnel: TunnelId,
-    /// The LAC, and as it calls itself.
+    /// The LAC's address and Host Name.
     pub lac: Option<(SocketAddr, Arc<[u8]>)>,
-    /// As it was.
+    /// The session's last row.
     pub row: Arc<SessionRow>,
-    /// `None`: by a program that does not say.
+    /// Why the session ended, or `None` if the release that removed it records no reason.
     pub reason: Option<Arc<Reason>>,
-    /// Table time, and seconds since 1970, when it left.
+    /// The table time of the removal.
     pub table_ms: u64,
-    /// See there.
+    /// The table's elapsed time at the removal.
     pub elapsed_ms: u64,
-    /// See there.
+    /// The Unix time of the removal.
     pub unix_s: u64,
 }
 
-/// A LAC, or a call of one, that did not get in.
+/// A tunnel or a call that was refused.
 #[derive(Debug)]
 pub struct TurnedAway {
-    /// The LAC.
     pub lac: SocketAddr,
-    /// As it calls itself.
+    /// The Host Name that the LAC sent.
     pub host_name: Vec<u8>,
-    /// Of the call; empty where it was the LAC.
+    /// The call's Calling Number. It is empty for a refused tunnel.
     pub calling_number: Vec<u8>,
-    /// Why.
     pub reason: Reason,
 }
 
-/// The queue. More than [`WAITING_MAX`] events are dropped and counted.
+/// The queue of call history events. Events beyond [`WAITING_MAX`] are dropped and counted.
 #[derive(Debug)]
 pub struct CallsOver {
     sender: mpsc::Sender<Event>,
@@ -89,19 +86,19 @@ impl Default for CallsOver {
 }
 
 impl CallsOver {
-    /// Never waits.
+    /// Queues an event without blocking.
     pub fn note(&self, metrics: &Metrics, event: Event) {
         if self.sender.try_send(event).is_err() {
             metrics.count(Counter::HistoryDropped);
         }
     }
 
-    /// From now on, [`Self::note_online`] has an effect.
+    /// Enables [`Self::note_online`].
     pub fn want_logins(&self) {
         self.wants_logins.store(true, Relaxed);
     }
 
-    /// Never waits. Logins leave half of the queue to the events that the history stores.
+    /// Queues a login without blocking. Half of the queue is reserved for the events that the history stores.
     pub fn note_online(&self, metrics: &Metrics, ids: SessionIds, row: &Arc<SessionRow>) {
         match () {
             () if !self.wants_logins.load(Relaxed) => {}
@@ -110,18 +107,19 @@ impl CallsOver {
         }
     }
 
-    /// The logins that found no room since this was last called.
+    /// Returns how many logins were dropped since the last call.
     pub fn take_missed_logins(&self) -> u64 {
         self.missed_logins.swap(0, Relaxed)
     }
 
-    /// Waits for room, so it must not be called where others wait.
+    /// Stops the writer. This blocks while the queue is full, so do not call it on a latency-sensitive
+    /// thread.
     pub fn stop(&self) {
-        // Nobody takes events any more: then there is nothing to be stopped.
+        // This fails only if the writer has already exited.
         let _ = self.sender.blocking_send(Event::Stop);
     }
 
-    /// To be taken once.
+    /// Takes the queue's receiver. Later calls return `None`.
     pub fn take(&self) -> Option<mpsc::Receiver<Event>> {
         self.receiver
             .lock()

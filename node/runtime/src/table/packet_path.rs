@@ -20,13 +20,13 @@ pub trait PacketPath: Debug + Send {
     /// The number of packet threads.
     fn shards(&self) -> usize;
 
-    /// Changes the forwarding table. A datagram that arrives after this call finds the change made.
+    /// Changes the forwarding table. The change applies to every datagram that arrives after this call.
     fn update(&self, update: TableUpdate);
 
-    /// Many updates follow, which need not be in effect before [`Self::finish_load`] returns.
+    /// Starts a bulk load. Its updates need not take effect before [`Self::finish_load`] returns.
     fn begin_load(&mut self) {}
 
-    /// See [`Self::begin_load`].
+    /// Waits until all updates since [`Self::begin_load`] are in effect.
     fn finish_load(&mut self) {}
 
     /// The largest IP packet, in bytes, that reaches the tunnel's peer, if that is known.

@@ -1,4 +1,5 @@
-//! Tells the packet threads which member owns a tunnel, and how to reach that member.
+//! Inter-node forwarding of anchored sessions: gives the packet threads each tunnel's owner and the
+//! connection to that owner.
 
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::io::passage::{Destination, Lane, Passage, wire};
 use crate::members::Members;
 use crate::peers::{Frame, Passed};
 
-/// See the module.
+/// Implements [`Passage`] with the published group owners and the peer transport.
 #[derive(Debug)]
 pub struct ToOwner {
     table: TableHandle,
@@ -20,7 +21,6 @@ pub struct ToOwner {
 }
 
 impl ToOwner {
-    /// By the connections of these members.
     pub fn new(table: TableHandle, members: Arc<Members>) -> Self {
         Self { table, members }
     }

@@ -10,15 +10,15 @@ use dashmap::DashMap;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::SessionIds;
 
-/// As often as a call is passed on at the same time; the next time it goes round in a loop.
+/// How many times the same call may be switched concurrently. One more is treated as a loop.
 const PASSES_MAX: usize = 2;
 
-/// The calls that are being passed on, by a hash of serial number and calling number.
+/// The outbound calls of switched sessions, by a hash of serial number and calling number.
 #[derive(Debug, Default)]
 pub struct Passes(DashMap<u64, Vec<SessionIds>>);
 
 impl Passes {
-    /// A call of ours, new or changed.
+    /// Adds an outbound call, unless it is already known.
     pub fn put(&self, call: SessionIds, row: &SessionRow) {
         let Some(mark) = mark(row) else { return };
         let mut known = self.0.entry(mark).or_default();
@@ -27,7 +27,7 @@ impl Passes {
         }
     }
 
-    /// It is over.
+    /// Removes an outbound call that has ended.
     pub fn remove(&self, call: SessionIds, row: &SessionRow) {
         let Some(mark) = mark(row) else { return };
         if let Some(mut known) = self.0.get_mut(&mark) {
@@ -36,7 +36,7 @@ impl Passes {
         self.0.remove_if(&mark, |_, known| known.is_empty());
     }
 
-    /// Forgets calls that are not there any more.
+    /// Removes the calls that no longer exist.
     pub fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
         self.0.retain(|_, known| {
             known.retain(|call| is_there(*call));
@@ -44,14 +44,15 @@ impl Passes {
         });
     }
 
-    /// Whether the session with this row has been here too often.
+    /// Returns whether the call with this row has already been switched too many times.
     pub fn is_loop(&self, row: &SessionRow) -> bool {
         let known = mark(row).and_then(|mark| self.0.get(&mark));
         known.is_some_and(|known| known.len() >= PASSES_MAX)
     }
 }
 
-/// `None`: without a calling number nothing tells one line from another.
+/// Hashes the serial number and the calling number. Returns `None` without a calling number, because lines
+/// then cannot be distinguished.
 fn mark(row: &SessionRow) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     (row.call_serial, &row.calling_number).hash(&mut hasher);

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::dataplane::ipsec::{ESP_OVERHEAD, Mode};
 use crate::io::path::PathProbe;
 
-/// See the module.
+/// Determines the path MTU of tunnels.
 #[derive(Debug)]
 pub struct Paths {
     config: Arc<ArcSwap<Config>>,
@@ -22,7 +22,6 @@ pub struct Paths {
 pub type PathKey = (Option<IpAddr>, IpAddr, Arc<str>);
 
 impl Paths {
-    /// By the configuration in force.
     pub fn new(config: Arc<ArcSwap<Config>>) -> Self {
         Self {
             config,
@@ -36,8 +35,9 @@ impl Paths {
         (local, tunnel.peer.ip(), tunnel.profile.clone())
     }
 
-    /// The largest IP packet, octets, that gets to the tunnel's LAC: as the kernel's route has it, or as its profile says of the
-    /// carrier's network behind it. `None` without either.
+    /// Returns the path MTU to the tunnel's LAC in bytes: the lower of the kernel route's MTU and the
+    /// profile's `path_mtu` for the carrier's network, minus the IPsec overhead. Returns `None` if neither is
+    /// known.
     pub fn mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
         let (local, ..) = Self::way(tunnel);
         let routed = self.probe.mtu(local, tunnel.peer).ok();

@@ -19,7 +19,7 @@ use crate::api::{TableFailure, TableStatus};
 use crate::lns::Now;
 use crate::support::{DropTimes, Tracer};
 
-/// See the module.
+/// The table state that any thread can read without a query.
 #[derive(Debug)]
 pub struct Published {
     pub(super) me: NodeId,
@@ -47,15 +47,15 @@ pub struct Published {
     pub(super) stopped: AtomicBool,
     failure: OnceLock<TableFailure>,
     is_frozen: AtomicBool,
-    /// What the table's thread notes for accounting.
+    /// The schedule of interim updates, and notifications of pending accounting records.
     pub accounting: AccountingNotes,
     /// Whether this node rides through, and the cluster's last outage.
     pub ride_through: RideThrough,
-    /// What became of calls.
+    /// The queue of events for the call history.
     pub calls_over: CallsOver,
-    /// Signs of life that are awaited.
+    /// The LCP echo checks that await a reply.
     pub signs: SignsOfLife,
-    /// Whom operators trace.
+    /// The active subscriber traces.
     pub tracer: Tracer,
     /// When sessions last dropped packets.
     pub drop_times: DropTimes,
@@ -102,7 +102,7 @@ impl Published {
         self.applied.load(Relaxed)
     }
 
-    /// What the table says before anything more is applied to it.
+    /// Publishes the state of a table that has just been loaded.
     pub(super) fn adopt(&self, table: &Table) {
         self.set_time(table);
         self.applied.store(table.applied(), Relaxed);
@@ -112,7 +112,7 @@ impl Published {
         }
     }
 
-    /// Follows the clocks of the table.
+    /// Publishes the table's clocks.
     pub(super) fn set_time(&self, table: &Table) {
         self.table_ms.store(table.now_ms(), Relaxed);
         if self.elapsed_ms.swap(table.elapsed_ms(), Relaxed) != table.elapsed_ms() {
@@ -120,17 +120,17 @@ impl Published {
         }
     }
 
-    /// The incarnation under which this process has taken its groups.
+    /// Sets the incarnation under which this process has taken its groups.
     pub fn set_incarnation(&self, incarnation: u64) {
         self.incarnation.store(incarnation, Relaxed);
     }
 
-    /// See [`Self::set_incarnation`]; 0 before that.
+    /// Returns this process's incarnation, or 0 before it has taken its groups.
     pub fn incarnation(&self) -> u64 {
         self.incarnation.load(Relaxed)
     }
 
-    /// The generation of the table in which this process has taken its groups.
+    /// Sets the generation of the table in which this process has taken its groups.
     pub fn set_generation(&self, generation: u64) {
         self.generation.store(generation, Relaxed);
     }
@@ -150,7 +150,7 @@ impl Published {
         }
     }
 
-    /// Whether this node knows a leader and has applied what that has committed.
+    /// Returns whether this node has a leader and has applied all entries that the leader has committed.
     pub fn caught_up(&self) -> bool {
         self.caught_up.load(Relaxed)
     }
@@ -160,7 +160,7 @@ impl Published {
         self.table_ms.load(Relaxed).max(1)
     }
 
-    /// The same by [`Table::elapsed_ms`].
+    /// Returns the last applied value of [`Table::elapsed_ms`].
     pub fn elapsed_ms(&self) -> u64 {
         self.elapsed_ms.load(Relaxed)
     }
@@ -170,7 +170,7 @@ impl Published {
         self.is_recovered.load(Relaxed)
     }
 
-    /// The version of commands and rows that all members know.
+    /// Returns the table version, which all members support.
     pub fn version(&self) -> u32 {
         self.version.load(Relaxed)
     }
@@ -195,12 +195,12 @@ impl Published {
         self.failure.get().map(|failure| failure.cause.as_str())
     }
 
-    /// Why the table has stopped, unless it was told to.
+    /// Returns why the table has failed, or `None` while it runs and after a requested stop.
     pub fn table_failure(&self) -> Option<&TableFailure> {
         self.failure.get()
     }
 
-    /// The same if the node keeps forwarding without its table.
+    /// Returns the table's failure if the node is frozen, that is, keeps forwarding without its table.
     pub fn frozen(&self) -> Option<&TableFailure> {
         self.failure.get().filter(|_| self.is_frozen.load(Relaxed))
     }
@@ -214,7 +214,7 @@ impl Published {
         self.stopped.store(!freezes, Relaxed);
     }
 
-    /// For `holdfast status`.
+    /// Returns the table's part of `holdfast status`.
     pub fn status(&self) -> TableStatus {
         let role = if self.frozen().is_some() {
             "frozen"
@@ -240,10 +240,11 @@ impl Published {
         Epoch::new(self.epochs[group.index()].load(Relaxed))
     }
 
-    /// The epoch under which this node owns a group; `None` if it does not. A life of any other epoch is another node's: whoever
-    /// took it would be accepted in that one's place.
+    /// Returns the epoch under which this node owns a group, or `None` if it is not the owner. A generation
+    /// of any other epoch belongs to another node, and changes proposed under it would be accepted as that
+    /// node's.
     pub fn own_epoch(&self, group: Group) -> Option<Epoch> {
-        // The owner is written first and read last: who reads a new epoch reads its owner, too.
+        // The owner is written first and read last, so a thread that reads a new epoch also reads its owner.
         let epoch = Epoch::new(self.epochs[group.index()].load(Acquire));
         (self.owners[group.index()].load(Acquire) == self.me.get()).then_some(epoch)
     }
@@ -258,22 +259,22 @@ impl Published {
         self.me
     }
 
-    /// The node that owns a group; 0: nobody yet.
+    /// Returns a group's owner, or [`NodeId::NONE`] if it has none yet.
     pub fn owner(&self, group: Group) -> NodeId {
         NodeId::new(self.owners[group.index()].load(Relaxed))
     }
 
-    /// Whether this node acts for a tunnel.
+    /// Returns whether this node owns a tunnel.
     pub fn owns(&self, tunnel: TunnelId) -> bool {
         self.owner(tunnel.group()) == self.me
     }
 
-    /// The groups that this node acts for.
+    /// Returns the groups that this node owns.
     pub fn own_groups(&self) -> impl Iterator<Item = Group> {
         Group::all().filter(|group| self.owner(*group) == self.me)
     }
 
-    /// From now on the tunnels of each group that this node is given are born at once.
+    /// Enables restores: from now on, the tunnels of each group that this node receives are restored at once.
     pub fn bear(&self) {
         self.bearing.store(true, Relaxed);
     }

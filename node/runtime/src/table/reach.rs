@@ -1,8 +1,8 @@
-//! Which networks the kernel routes to the TUN interface, and which of them this node announces to the routers. Both
-//! are derived from the sessions in the table.
+//! Keeps the kernel's routes to the TUN interface and this node's BGP announcements in sync with the sessions
+//! in the table.
 //!
-//! The table's thread only collects the changed rows. Another thread derives the routes, because netlink requests block and a
-//! reload visits every session.
+//! The table's thread only collects the changed rows. Another thread derives the routes, because netlink
+//! requests block and a reload visits every session.
 
 mod routes;
 
@@ -24,20 +24,19 @@ use crate::dataplane::SessionRoute;
 use crate::io::KernelRoutes;
 use crate::lns::rows;
 
-/// What the pools hand out.
+/// The configured networks that are routed and announced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PoolNetworks {
     all: Vec<IpNet>,
     /// `[login] fixed_blocks`.
     blocks: Vec<IpNet>,
-    /// Those of IPv6, with the length of the prefixes that subscribers get.
+    /// The IPv6 pools, each with the length of the prefixes that subscribers get.
     units: Vec<(Ipv6Net, u8)>,
     /// `[ipsec] addresses`, which one node announces.
     ipsec: Vec<IpNet>,
 }
 
 impl PoolNetworks {
-    /// By the configuration.
     pub fn of(config: &Config) -> Self {
         Self {
             all: config.networks(),
@@ -53,16 +52,17 @@ impl PoolNetworks {
     }
 }
 
-/// What has changed since the routes' thread was last told.
+/// The changes that have not been sent to the routes thread yet.
 #[derive(Debug, Default)]
 struct Changes {
-    /// `None`: the session is gone.
+    /// The changed rows, with `None` for a removed session.
     rows: BTreeMap<SessionIds, Option<Arc<SessionRow>>>,
     pools: Option<PoolNetworks>,
     owned: Option<BTreeSet<Group>>,
 }
 
-/// Owned by the table's thread. The default routes nothing.
+/// Collects changes on the table's thread, and passes them to the routes thread. The default value routes
+/// nothing.
 #[derive(Debug, Default)]
 pub struct Reach {
     changes: Changes,
@@ -94,19 +94,20 @@ impl Reach {
         })
     }
 
-    /// Goes over to other pools and blocks.
+    /// Replaces the pools and blocks.
     pub(super) fn set_pools(&mut self, pools: PoolNetworks) {
         self.changes.pools = Some(pools);
     }
 
-    /// A session has this row now, or is gone.
+    /// Records a session's new row or, with `None`, its removal.
     pub(super) fn set_row(&mut self, ids: SessionIds, row: Option<&Arc<SessionRow>>) {
         if self.thread.is_some() {
             self.changes.rows.insert(ids, row.cloned());
         }
     }
 
-    /// Passes the changes on, with this node's groups if they have changed. While the thread is busy, the changes add up here.
+    /// Sends the changes to the routes thread, with this node's groups if they have changed. While that
+    /// thread is busy, the changes accumulate here.
     pub(super) fn flush(&mut self, owned: Option<BTreeSet<Group>>) {
         let changes = &mut self.changes;
         changes.owned = owned.or(changes.owned.take());
@@ -132,21 +133,22 @@ impl Drop for Reach {
     }
 }
 
-/// What a session that is not open, but will most likely be in a second, goes on holding besides its address. Nothing passes, but nobody
-/// is told that there is no such subscriber.
+/// Returns the IPv6 prefixes that a session keeps while it is not open, because it will probably reopen
+/// within a second. Packets to them are dropped without an ICMP Unreachable.
 pub(super) fn held(row: &SessionRow) -> Vec<SessionRoute> {
     let prefixes = of_row(row).into_iter().flatten();
     prefixes.map(|prefix| IpNet::V6(prefix).into()).collect()
 }
 
-/// Networks of the subscriber but for the address: of each family while its protocol is open.
+/// Returns the subscriber's routed networks and prefixes, excluding the IPv4 address, for each family whose
+/// NCP is open.
 pub(super) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
     let Some(ppp) = &row.ppp else {
         return Vec::new();
     };
     let (ipv4, ipv6) = (rows::has_open(row, Ncp::Ipcp), rows::has_open(row, Ncp::Ipv6cp));
     let framed = ppp.routes.iter().enumerate().filter_map(|(index, prefix)| {
-        // A row of a program that knew no metrics has none.
+        // Rows from older releases have no metrics.
         Some((
             net(prefix)?,
             ppp.route_metrics.get(index).copied().unwrap_or_default(),
@@ -167,7 +169,7 @@ pub(super) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
         .collect()
 }
 
-/// The routed networks of a session, each once.
+/// Returns a session's Framed-Routes without duplicates.
 pub fn framed(row: &SessionRow) -> impl Iterator<Item = IpNet> {
     let mut seen = BTreeSet::new();
     let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net);

@@ -11,7 +11,8 @@ use holdfast_protocol::TunnelId;
 use crate::lns::ride_through::audit;
 use crate::lns::ride_through::decision::{DELAY, Decision, Mode};
 
-/// For this long after an outage, every tunnel counts as being audited. By then each has its own mark.
+/// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's row has its
+/// own audit mark.
 const MARKING_TIME: Duration = Duration::from_secs(60);
 
 /// The latest decision and the latest outage.
@@ -37,7 +38,8 @@ impl RideThrough {
         self.state().decision.clone()
     }
 
-    /// The audit that a recent outage of the whole cluster calls for, at this elapsed time of the table.
+    /// Returns the audit that a recent outage of the whole cluster requires. `elapsed_ms` is the table's
+    /// elapsed time.
     pub fn recent_outage(&self, elapsed_ms: u64) -> Option<AuditDue> {
         let state = self.state();
         let is_recent = |outage: &AuditDue| elapsed_ms < outage.begun_ms + MARKING_TIME.as_millis() as u64;

@@ -4,17 +4,18 @@
 use dashmap::DashMap;
 use holdfast_protocol::SessionIds;
 
-/// For each awaited session, whether its subscriber has answered.
+/// For each session that is being checked, whether its subscriber has answered.
 #[derive(Debug, Default)]
 pub struct SignsOfLife(DashMap<SessionIds, bool>);
 
 impl SignsOfLife {
-    /// Waits for an echo reply, until [`Self::forget`].
+    /// Registers interest in an echo reply, until [`Self::forget`].
     pub fn expect(&self, ids: SessionIds) {
         self.0.insert(ids, false);
     }
 
-    /// A subscriber has answered. Owners tell all nodes, so usually this node has not asked.
+    /// Records a subscriber's echo reply. Owners report replies to all nodes, so most reports are ignored
+    /// here.
     pub fn note(&self, ids: SessionIds) {
         if let Some(mut has_come) = self.0.get_mut(&ids) {
             *has_come = true;

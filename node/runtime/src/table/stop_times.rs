@@ -1,8 +1,10 @@
-//! Finds the real end of sessions that are removed during an audit, so that their Stops do not bill the outage.
+//! Backdates the Accounting Stop of sessions that are removed by the audit after an outage, so that the
+//! outage is not billed.
 //!
-//! Such a session may have been cleared long ago, by a CDN that was discarded. It ended when any node last heard it, but
-//! not before the outage began, and not before its last Interim-Update. This holds for every kind of removal: an
-//! unanswered echo, a redial, a reused session ID or the end of the tunnel.
+//! Such a session may have been cleared long ago, by a CDN that was discarded. It ended when any node last
+//! received a packet from it, but not before the outage began, and not before its last Interim-Update. This
+//! holds for every kind of removal: an unanswered echo, a redial, a reused session ID or the end of the
+//! tunnel.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -21,7 +23,7 @@ const KEPT: Duration = Duration::from_secs(300);
 /// Sessions in one message to the other members.
 const SESSIONS_PER_MESSAGE: usize = 1_024;
 
-/// What is known about each such session, by Acct-Session-Id.
+/// The last activity of each session that was removed during an audit, by Acct-Session-Id.
 #[derive(Debug, Default)]
 pub struct StopTimes(Mutex<State>);
 
@@ -37,15 +39,16 @@ struct Removed {
     audit: Option<AuditDue>,
     /// The table's elapsed time at the last Interim-Update.
     reported_ms: u64,
-    /// Since boot. It is converted late, because the table's clock lags while this node catches up.
+    /// When this node last received a packet of the session, since boot. It is converted late, because the
+    /// table's clock lags while this node catches up.
     heard_here: Option<Duration>,
-    /// The table's elapsed time.
+    /// The latest activity that another member has reported, in the table's elapsed time.
     heard_elsewhere_ms: u64,
     is_old: bool,
 }
 
 impl StopTimes {
-    /// A session of a tunnel under audit has been removed.
+    /// Records the removal of a session whose tunnel is under audit.
     pub(super) fn note(&self, name: &str, audit: AuditDue, reported_ms: u64, heard_here: Option<Duration>) {
         let mut state = self.state();
         let removed = state.sessions.entry(name.to_owned()).or_default();
@@ -54,7 +57,8 @@ impl StopTimes {
         }
     }
 
-    /// The messages that tell the other members when this node last heard these sessions.
+    /// Builds the messages that report to the other members when this node last received packets of these
+    /// sessions.
     pub fn reports<'a>(&self, now: Now, names: impl Iterator<Item = &'a str>) -> Vec<Vec<u8>> {
         let state = self.state();
         encode(
@@ -91,7 +95,7 @@ impl StopTimes {
     }
 }
 
-/// The messages that tell the other members that these sessions have lasted at least until these elapsed times.
+/// Encodes messages that report that these sessions lasted at least until these elapsed times.
 pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>> {
     let lines: Vec<String> = sessions
         .map(|(name, elapsed_ms)| format!("{elapsed_ms} {name}\n"))
@@ -130,7 +134,7 @@ mod tests {
         elapsed_ms: 500_000,
     };
 
-    /// A node that knows of an outage from second 100 to second 400.
+    /// Returns the state of a node that has seen an outage from second 100 to second 400.
     fn node(heard_s: Option<u64>, reported_s: u64) -> StopTimes {
         let (times, heard) = (
             StopTimes::default(),

@@ -1,7 +1,8 @@
 //! The thread that drives the [`TableEngine`] and the failure detector.
 //!
-//! Every round serves the other members and Raft first, and then applies changes for a bounded time. A storm of calls
-//! or the removal of a huge tunnel is thus spread over many rounds, and delays neither probes nor Raft's heartbeats.
+//! Every round serves the other members and Raft first, and then applies changes for a bounded time. A storm
+//! of calls or the removal of a huge tunnel is thus spread over many rounds, and delays no heartbeats of the
+//! failure detector or of Raft.
 
 mod failure;
 
@@ -24,7 +25,7 @@ use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 
-/// The thread counts as hung if it is silent for longer. A sync of a slow disk takes less.
+/// The thread is considered hung if it reports no progress for this long. A sync of a slow disk takes less.
 pub const PULSE_LIMIT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
 const TICK: Duration = Duration::from_millis(10);
@@ -33,7 +34,7 @@ const APPLY_TIME_MAX: Duration = Duration::from_millis(5);
 /// Messages that one round takes from each of its two queues.
 const MESSAGES_PER_ROUND: usize = 4_096;
 
-/// Everything the thread works with.
+/// The state of the table thread.
 #[derive(Debug)]
 pub struct TableThread {
     engine: TableEngine,
@@ -124,7 +125,7 @@ impl TableThread {
         Ok(())
     }
 
-    /// Probes the other members. If this node is the leader, it has the groups of dead members reassigned.
+    /// Runs the failure detector. On the leader, this proposes the reassignment of dead members' groups.
     fn detect_failures(&mut self, now: Duration) {
         let Some(membership) = &mut self.membership else {
             return;
@@ -156,7 +157,8 @@ impl TableThread {
         }
     }
 
-    /// Applies committed entries and hands out their effects, until none is left or the round's time is over.
+    /// Applies committed entries and dispatches their effects, until none is left or the round's time is used
+    /// up.
     fn apply(&mut self) -> Result<Round, ReplicaError> {
         let (begun, mut round) = (clock::since_boot(), Round::default());
         while round.time < APPLY_TIME_MAX {

@@ -12,7 +12,7 @@ use super::published::Published;
 use crate::dataplane::ethernet::Attachment;
 use crate::lns::ethernet;
 
-/// The groups of this node that each of the `fit` members can serve better.
+/// Returns the groups to hand over, keyed by the `fit` member that can serve them better.
 pub fn due(
     directory: &Directory,
     published: &Published,
@@ -47,7 +47,8 @@ fn own_attachments(directory: &Directory, published: &Published) -> BTreeMap<Gro
     groups
 }
 
-/// A member that can use more of these attachments, and all that this node can. A group therefore never comes back by itself.
+/// Finds a member that can use a strict superset of the attachments that this node can use. A group therefore
+/// never moves back automatically.
 fn better_owner(group: Group, needs: &[Attachment], view: &TrunkView, fit: &[NodeId]) -> Option<NodeId> {
     let usable = |faults: &TrunkFaults| {
         needs

@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use holdfast_protocol::{Group, TunnelId};
 
-/// Ids of a group.
+/// The number of tunnel IDs in a group.
 const OF_GROUP: u16 = 256;
-/// A tunnel has it, or is about to.
+/// Marks an ID that is in use or reserved.
 const TAKEN: u64 = u64::MAX;
 
-/// See the module. Times are table time in milliseconds.
+/// The tunnel ID allocator. Times are table time in milliseconds.
 #[derive(Debug)]
 pub struct TunnelIds {
-    /// By id: from when on it may be given; [`TAKEN`].
+    /// For each ID, the time from which it is free, or [`TAKEN`].
     free_from: Box<[AtomicU64]>,
 }
 
@@ -30,23 +30,23 @@ impl Default for TunnelIds {
 }
 
 impl TunnelIds {
-    /// Takes an id if it is free.
+    /// Reserves an ID. Returns `false` if it is not free.
     pub fn take(&self, id: TunnelId, now_ms: u64) -> bool {
         let take = |free_from| (free_from <= now_ms).then_some(TAKEN);
         self.of(id).fetch_update(Relaxed, Relaxed, take).is_ok()
     }
 
-    /// Nothing has become of the tunnel that was to have it.
+    /// Releases a reserved ID whose tunnel was never created.
     pub fn give_back(&self, id: TunnelId) {
         self.of(id).store(0, Relaxed);
     }
 
-    /// The table has a tunnel with this id.
+    /// Marks the ID of a tunnel in the table as in use.
     pub(super) fn note_taken(&self, id: TunnelId) {
         self.of(id).store(TAKEN, Relaxed);
     }
 
-    /// The table has none any more, and gives it to nobody before a time.
+    /// Puts the ID of a removed tunnel in hold-down until `until_ms`.
     pub(super) fn note_resting(&self, id: TunnelId, until_ms: u64) {
         self.of(id).store(until_ms, Relaxed);
     }
@@ -59,7 +59,7 @@ impl TunnelIds {
             .count()
     }
 
-    /// A free id of these groups that satisfies `fits`, looked for from a random one on.
+    /// Finds a free ID in these groups that satisfies `fits`, starting at a random position.
     pub fn find(
         &self,
         groups: &[Group],

@@ -9,10 +9,11 @@ use holdfast_protocol::SessionIds;
 
 use crate::names;
 
-/// The sessions of one name that are known one by one: the newest. Thousands of lines may share a name.
+/// Only this many of a user's newest sessions are listed, because thousands of lines may share a name.
 const KNOWN_MAX: usize = 64;
 
-/// By a digest of the name in lower case. Its key is random, so a subscriber cannot choose a name with the digest of another.
+/// Open sessions by a hash of the lower-case user name. The hash key is random, so a subscriber cannot choose
+/// a colliding name.
 #[derive(Debug)]
 pub(super) struct Users(DashMap<u64, OfUser>);
 
@@ -32,12 +33,12 @@ enum OfUser {
 #[derive(Debug)]
 struct Several {
     count: u32,
-    /// The newest last.
+    /// The most recent sessions, newest last.
     known: VecDeque<SessionIds>,
 }
 
 impl Users {
-    /// A session is open for another user than before. The name is empty while it is not open.
+    /// Moves a session from one user to another. An empty name means that the session is not open.
     pub(super) fn replace(&self, session: SessionIds, before: &[u8], after: &[u8]) {
         if before == after {
             return;
@@ -58,7 +59,7 @@ impl Users {
         }
     }
 
-    /// Those that are known, the newest first.
+    /// Returns the user's most recent sessions, newest first.
     pub(super) fn known(&self, user: &[u8]) -> Vec<SessionIds> {
         match self.0.get(&self.key(user)).as_deref() {
             None => Vec::new(),

@@ -1,9 +1,10 @@
-//! The protocol by which members keep their [tallies](super::tally) alike.
+//! The protocol that synchronizes the sessions' traffic counters ([tallies](super::tally)) between members.
 //!
-//! * A periodic **report** normally has only the sender's own changes. A member gets everything after it has connected
-//!   or has lost a third member, and all changes for as long as it lacks that member.
-//! * A **query** precedes each accounting record. It hands the session's tally to the other members and returns what
-//!   they know beyond it. Any two majorities overlap, so the sender of the next record knows at least as much.
+//! * A periodic **report** normally has only the sender's own changes. A member gets all tallies after it has
+//!   connected or has lost its connection to a third member, and all changes while that connection is down.
+//! * A **query** precedes each accounting record. It sends the session's tally to the other members, and
+//!   returns any newer values that they have. Any two majorities overlap, so the sender of the next record
+//!   has at least the same values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +19,7 @@ use super::reports::Taken;
 use super::{Reports, Sums};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 
-/// Releases that support this table version know the protocol, also before the upgrade is finalized.
+/// Releases that support this table version implement the protocol, even before the upgrade is finalized.
 pub const SUPPORTED_FROM: u32 = 12;
 
 /// A message ends once its sessions take this many bytes.
@@ -28,14 +29,14 @@ const MESSAGE_BYTES: usize = 24_000;
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
     pub node: NodeId,
-    /// Messages can be sent to it.
+    /// Whether messages can be sent to the member.
     pub is_connected: bool,
-    /// Its connection to this node is up.
+    /// Whether the member's connection to this node is up.
     pub is_heard: bool,
-    /// It runs a release without this protocol.
+    /// Whether the member runs a release without this protocol.
     pub is_legacy: bool,
     pub votes: bool,
-    /// It belongs to the cluster and is no witness.
+    /// Whether the member belongs to the cluster and is not a witness.
     pub forwards: bool,
 }
 
@@ -59,7 +60,7 @@ pub struct Plan {
 /// A query that awaits its replies. It must be passed to [`Exchange::finish`].
 #[derive(Debug)]
 pub struct Query {
-    /// One for each message.
+    /// The query numbers, one for each message.
     numbers: Range<u64>,
     peers: Vec<Peer>,
 }
@@ -79,11 +80,11 @@ impl Query {
 pub struct Handled {
     /// Messages for the sender.
     pub replies: Vec<Vec<u8>>,
-    /// Sessions that were malformed or found no room.
+    /// How many sessions were dropped because they were malformed or exceeded a limit.
     pub refused: u64,
 }
 
-/// See the module.
+/// This node's state in the counter synchronization protocol.
 #[derive(Debug, Default)]
 pub struct Exchange {
     pub reports: Arc<Reports>,
@@ -105,12 +106,12 @@ struct State {
 }
 
 impl Exchange {
-    /// The member may have missed messages, so its next report has everything.
+    /// Schedules a full report for a member that may have missed messages.
     pub fn resynchronize(&self, node: NodeId) {
         self.state().in_sync.remove(&node);
     }
 
-    /// `None` if the message is malformed.
+    /// Handles a report, a query or a reply. Returns `None` if the message is malformed.
     pub fn handle_message(&self, now: Duration, from: NodeId, message: &[u8]) -> Option<Handled> {
         let message = Tallies::decode(message).ok()?;
         let mut handled = Handled {
@@ -129,7 +130,8 @@ impl Exchange {
         Some(handled)
     }
 
-    /// Like [`Reports::take`], and notes the end of a periodic report, which the previous release shows in no other way.
+    /// Handles a report of the previous release like [`Reports::take`]. It also infers the end of a periodic
+    /// report, which that release does not mark.
     pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<Taken> {
         let report = Counters::decode(report).ok()?;
         // The frame with the path MTUs comes last. Frames about ended sessions have one of these fields.
@@ -195,8 +197,8 @@ impl Exchange {
             .map(|message| message.encode_to_vec())
     }
 
-    /// Whether all members were connected and in sync since the last call. None of them then knows more about a
-    /// process that has ended, so the tallies can be compacted.
+    /// Returns whether all members were connected and in sync since the last call. No member then has newer
+    /// counters of an ended process, so the tallies can be compacted.
     pub fn take_settled(&self) -> bool {
         std::mem::replace(&mut self.state().is_settled, true)
     }
@@ -226,8 +228,8 @@ impl Exchange {
         replies.all(|(_, replies)| query.recipients().all(|node| replies.contains_key(&node)))
     }
 
-    /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member of the
-    /// previous release cannot reply, and counts while it is connected.
+    /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member
+    /// of the previous release cannot reply, and is counted while it is connected.
     pub fn finish(&self, query: Query) -> bool {
         let mut state = self.state();
         let replies: Vec<_> = query

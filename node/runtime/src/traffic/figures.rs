@@ -1,7 +1,7 @@
-//! The two counter files, and the sums that they contain.
+//! Builds and parses the two files that persist the traffic counters.
 //!
-//! Each file has a version line. The file with a node's own counters then has one line per session, and the other file
-//! one per session and node. The module `lines` defines them.
+//! Each file has a version line. The file with a node's own counters then has one line per session, and the
+//! other file one per session and node. The module `file_format` defines the lines.
 
 use std::collections::HashMap;
 
@@ -11,22 +11,23 @@ use holdfast_cluster::NodeId;
 use super::tally::{Part, total};
 use super::{Reports, Sum, Sums, Totals, lines, reports};
 
-/// Its name in the data folder.
+/// The name of the file with this node's own counters, in the data directory.
 pub const FILE: &str = "counters";
-/// Another of the kind, with the totals as they were when forwarding ended after its process.
+/// A file of the same format, with the totals at the time when the fast path stopped forwarding after the
+/// daemon's exit.
 pub const KEPT_FILE: &str = "counters-kept";
 
 /// First line of the file.
 pub(super) const HEADER: &str = "holdfast counters 1";
 
-/// What is to be written, and what is so once it is.
+/// The contents of both counter files, and the totals that they record.
 #[derive(Debug)]
 pub struct Figures {
-    /// The file of what this node has forwarded itself.
+    /// The file with the traffic that this node has forwarded.
     pub text: String,
-    /// The file of what others have reported.
+    /// The file with the traffic that other members have reported.
     pub others: String,
-    /// The totals in both.
+    /// The totals in both files.
     pub sums: Sums,
 }
 
@@ -41,8 +42,8 @@ impl Figures {
         Self::of(reports, counted)
     }
 
-    /// Records what this process has counted for these sessions, and lists all that is known about them. Of a session
-    /// that is given twice, the higher totals count.
+    /// Records this process's counters for these sessions, and builds the files from their tallies. If a
+    /// session occurs twice, the higher totals apply.
     pub fn of(reports: &Reports, counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>) -> Self {
         let (node, _) = reports.identity();
         let mut counted: Vec<(CompactString, Totals)> = counted.map(|(id, own)| (id.into(), own)).collect();
@@ -68,7 +69,7 @@ impl Figures {
     }
 }
 
-/// A file with these totals.
+/// Formats totals as a counter file.
 pub fn to_text(all: &HashMap<String, Totals>) -> String {
     let mut text = format!("{HEADER}\n");
     all.iter()
@@ -76,7 +77,7 @@ pub fn to_text(all: &HashMap<String, Totals>) -> String {
     text
 }
 
-/// What several files say together. Totals only grow, so the higher one is the later one.
+/// Merges several files by taking the highest totals. Totals only grow, so the highest are the latest.
 pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> HashMap<String, Totals> {
     let mut all = files.next().unwrap_or_default();
     for (id, totals) in files.flatten() {
@@ -86,12 +87,12 @@ pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> Hash
     all
 }
 
-/// A line of a file: words, then the four totals.
+/// Appends a line with the key `words` and the four totals.
 pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: Totals) {
     lines::write(text, words, &[Part::at_least(NodeId::NONE, totals)]);
 }
 
-/// What [`write_line`] wrote behind the words.
+/// Parses the four totals that [`write_line`] wrote after the key.
 pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Totals> {
     let mut number = || words.next()?.parse().ok();
     Some(Totals {
@@ -103,13 +104,13 @@ pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Tota
     })
 }
 
-/// Reads [`Figures::text`]; `None`: it is damaged.
+/// Parses [`Figures::text`]. Returns `None` if the file is damaged.
 pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
     let (all, is_intact) = salvage(text);
     is_intact.then_some(all)
 }
 
-/// The totals in the undamaged lines of [`Figures::text`], and whether those are all.
+/// Returns the totals in the undamaged lines of [`Figures::text`], and whether the file is intact.
 pub fn salvage(text: &str) -> (HashMap<String, Totals>, bool) {
     let mut all = HashMap::with_capacity(text.lines().count());
     let is_intact = lines::read_each(text, HEADER, |words| {

@@ -1,5 +1,5 @@
-//! Up to which time the other members have reported their traffic. A counter that does not move shows that a session
-//! is idle only up to that time.
+//! Tracks up to which time the other members have reported their traffic. An unchanged counter shows that a
+//! session was idle only up to that time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -11,13 +11,14 @@ use holdfast_cluster::NodeId;
 
 use super::exchange::Peer;
 
-/// The last report of a process may arrive this long after the news that it has exited.
+/// The last report of a process may arrive this long after its exit was detected.
 const LAST_REPORT_DELAY: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The time of each member's last traffic report.
 #[derive(Debug, Default)]
 pub struct Freshness {
-    /// Sessions read it without a lock. It is 0 until the members are known.
+    /// The value of [`Self::reported_until`], which sessions read without a lock. It is 0 until the members
+    /// are known.
     reported_until_ms: AtomicU64,
     state: Mutex<State>,
 }
@@ -31,11 +32,11 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Member {
-    /// Its last report, also through another member.
+    /// The time of the member's last report, direct or relayed.
     reported_at: Duration,
     reported_directly_at: Option<Duration>,
     exited_at: Option<Duration>,
-    /// Its silence counts from this time at the earliest.
+    /// The earliest time from which the member's report timeout runs.
     seen_at: Option<Duration>,
 }
 
@@ -45,7 +46,7 @@ impl Freshness {
         Duration::from_millis(self.reported_until_ms.load(Acquire))
     }
 
-    /// The members that may be forwarding and have been silent since before this time.
+    /// Returns the members that may be forwarding and whose last report is older than `time`.
     pub fn silent_since(&self, time: Duration) -> Vec<NodeId> {
         self.with(|state| {
             state
@@ -56,7 +57,8 @@ impl Freshness {
         })
     }
 
-    /// Sets the members. One that has been silent for `silence_max` has stopped forwarding, even if it still runs.
+    /// Sets the members. A member that has not reported for `silence_max` has stopped forwarding, even if it
+    /// still runs.
     pub fn expect(&self, now: Duration, peers: &[Peer], silence_max: Duration) {
         self.with(|state| {
             state
@@ -76,7 +78,7 @@ impl Freshness {
         });
     }
 
-    /// A member's periodic report is complete.
+    /// Records that a member's periodic report is complete.
     pub fn note_report(&self, now: Duration, node: NodeId) {
         self.with(|state| {
             let member = state.members.entry(node).or_default();
@@ -84,7 +86,7 @@ impl Freshness {
         });
     }
 
-    /// A member's host refuses connections, so its process is gone.
+    /// Records that a member's process has exited, because its host refuses connections.
     pub fn note_exit(&self, now: Duration, node: NodeId) {
         self.with(|state| state.members.entry(node).or_default().exited_at = Some(now));
     }
@@ -97,7 +99,8 @@ impl Freshness {
         });
     }
 
-    /// Only these are passed on. Otherwise the transit times would add up to make a dead member look recent.
+    /// Returns the times of directly received reports. Only these are relayed, because otherwise the transit
+    /// times would add up and make a dead member's report look recent.
     pub(super) fn direct_reports(&self) -> Vec<(NodeId, Duration)> {
         self.with(|state| {
             state

@@ -15,8 +15,8 @@ use super::Totals;
 use super::figures::read_totals;
 use super::tally::{Incarnation, Part, total};
 
-/// Passes the words of each complete line to `read`. Returns whether the file is intact. A damaged line costs only
-/// itself, because every line is a lower bound on its own.
+/// Passes the words of each complete line to `read`. Returns whether the file is intact. A damaged line does
+/// not affect the others, because every line is a lower bound on its own.
 pub(super) fn read_each<'a>(
     text: &'a str,
     header: &str,
@@ -51,7 +51,7 @@ pub(super) fn write(text: &mut String, key: impl Display, parts: &[Part]) {
     text.push('\n');
 }
 
-/// Reads what follows the key.
+/// Parses the part of a line after the key.
 pub(super) fn read_parts<'a>(node: NodeId, words: impl Iterator<Item = &'a str>) -> Option<Vec<Part>> {
     let (mut words, mut parts) = (words.peekable(), Vec::new());
     let totals = read_totals(&mut words)?;

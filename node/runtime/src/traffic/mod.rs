@@ -1,8 +1,9 @@
-//! Per-session traffic counters, summed over processes and nodes. This module does no I/O, so the simulation uses the
-//! same code.
+//! Per-session traffic counters, summed over processes and nodes. This module does no I/O, so the simulation
+//! uses the same code.
 //!
-//! Each node counts the packets that it forwards. A `tally` has what is known about one session, and `reports` holds
-//! the tallies of all. `exchange` keeps them alike among the members, and `figures` turns them into files.
+//! Each node counts the packets that it forwards. A `tally` holds all nodes' counters of one session, and
+//! `reports` holds the tallies of all sessions. `exchange` synchronizes them between the members, and
+//! `counter_files` turns them into files.
 
 pub mod exchange;
 pub mod figures;

@@ -1,8 +1,8 @@
-//! The [tallies](super::tally) of all sessions. Any node may forward for any session, so a session's counters are the
-//! sum over all nodes.
+//! Stores the traffic counters ([tallies](super::tally)) of all sessions. Any node may forward for any
+//! session, so a session's counters are the sum over all nodes.
 //!
-//! This module also has the report that all releases know, with only the sender's own totals. It carries the final
-//! counters of ended sessions, and the periodic reports to and from the previous release.
+//! This module also defines the basic report that all releases support, with only the sender's own totals. It
+//! carries the final counters of ended sessions, and the periodic reports to and from the previous release.
 //!
 //! A report may name a session that this node's table does not have yet. If the session stays unknown, a
 //! [sweep](Reports::retain) drops and counts it.
@@ -23,19 +23,21 @@ use super::tally::{Incarnation, Part, Tally, total};
 use super::{Totals, figures, lines};
 use crate::peers::proto::{Counters, SessionCounters, SessionTally, Way};
 
-/// Sessions that other members can add. Ended sessions stay until a sweep, so a mass redial needs twice the table's size.
+/// Other members can add sessions up to this total. Ended sessions stay until a sweep, so a mass redial needs
+/// twice the table's size.
 const TALLIES_MAX: usize = 2 * SESSIONS_MAX;
 
-/// Sessions in one frame: some 25 kB.
+/// Maximum sessions in one frame, which is then about 25 kB.
 const SESSIONS_PER_FRAME: usize = 500;
 
-/// Octets of an accounting id; ours have 24.
+/// Maximum length of an Acct-Session-Id. Holdfast generates 24 octets.
 const ID_OCTETS_MAX: usize = 64;
 
-/// LACs to which a node tells its way; of others the way of the node that is asked is shown.
+/// Maximum LACs for which a node reports its path MTU. For other LACs, the queried node shows its own path
+/// MTU.
 const WAYS_MAX: usize = 4096;
 
-/// First line of the file that they are kept in.
+/// First line of the file with the other members' counters.
 pub(super) const HEADER: &str = "holdfast counters of others 1";
 
 /// The sessions are split over this many locks, so that a sweep does not hold up the connections to the other members.
@@ -43,39 +45,39 @@ const LOCKS: usize = 256;
 
 #[derive(Debug, Default)]
 struct Session {
-    /// Encoded, which takes a quarter of the memory.
+    /// The encoded tally, which takes a quarter of the memory.
     tally: Box<[u8]>,
-    /// The table here has or had it.
+    /// Whether this node's table has or had the session.
     found: bool,
-    /// It was used since the last sweep, and survives the next one.
+    /// Whether the entry was used since the last sweep, and so survives the next one.
     is_recent: bool,
 }
 
-/// Where news about a session comes from.
+/// The origin of an update to a tally.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     ThisNode,
     Member,
 }
 
-/// A report that was taken.
+/// The result of processing a member's report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// The other node's wall clock since 1970; zero if it does not say.
+    /// The sender's Unix time, or zero if the report has none.
     pub clock: Duration,
-    /// Its sessions that were passed over: an id that can be none, or more of them than a table has.
+    /// How many sessions were ignored because their ID is invalid or the store is full.
     pub refused: u64,
 }
 
-/// See the module.
+/// The traffic counters of all sessions, and the path MTUs that other members have reported.
 #[derive(Debug)]
 pub struct Reports {
     identity: OnceLock<(NodeId, Incarnation)>,
-    /// By accounting id.
+    /// The tallies by Acct-Session-Id.
     known: DashMap<CompactString, Session>,
-    /// By node, the Stop before which it has said its last word of all sessions.
+    /// The value of [`Self::closed_before`] for each node.
     closed: Mutex<BTreeMap<NodeId, u64>>,
-    /// By node and LAC, the largest IP packet that gets there.
+    /// The path MTU by node and LAC.
     ways: Mutex<BTreeMap<(NodeId, IpAddr), u16>>,
 }
 
@@ -91,7 +93,7 @@ impl Default for Reports {
 }
 
 impl Reports {
-    /// The files have been restored, and this process counts under this identity from now on.
+    /// Sets the identity under which this process counts. Call this after the files have been restored.
     pub fn begin(&self, identity: (NodeId, Incarnation)) {
         let _ = self.identity.set(identity);
     }
@@ -107,7 +109,7 @@ impl Reports {
             .unwrap_or((NodeId::NONE, Incarnation::default()))
     }
 
-    /// Takes a report with another node's own totals; `None` if it is malformed.
+    /// Merges a report with another node's own totals. Returns `None` if it is malformed.
     pub fn take(&self, node: NodeId, report: &[u8]) -> Option<Taken> {
         Some(self.take_decoded(node, Counters::decode(report).ok()?))
     }
@@ -172,13 +174,14 @@ impl Reports {
         known.extend(told);
     }
 
-    /// The largest IP packet, octets, that gets from `node` to a LAC, if it has told.
+    /// Returns the path MTU in bytes from `node` to a LAC, if that node has reported it.
     pub fn way(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
         let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
         ways.get(&(node, lac)).copied()
     }
 
-    /// Of the sessions whose Stops have lower numbers `node` has said its last word.
+    /// Returns a record sequence number. For sessions whose Stop is below it, `node` has reported its final
+    /// counters.
     pub fn closed_before(&self, node: NodeId) -> u64 {
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         closed.get(&node).copied().unwrap_or(0)
@@ -228,14 +231,14 @@ impl Reports {
         let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
         let restore = |tally: &mut Tally| {
             let has_room = parts.all(|part| tally.add(part));
-            // The files do not say how much of this an Interim-Update has carried.
+            // The files do not record how much of this an Interim-Update has carried.
             tally.billed = tally.billed.highest(tally.sum().without_drops());
             has_room
         };
         (is_id(id) && self.change(id, Source::ThisNode, restore)).then_some(())
     }
 
-    /// All that is known about a session.
+    /// Returns a session's counters from all nodes.
     pub fn tally(&self, id: &str) -> Tally {
         self.known
             .get(id)
@@ -302,7 +305,8 @@ impl Reports {
         }
     }
 
-    /// A session without traffic takes no memory.
+    /// Applies `change` to a session's tally. An empty tally is not stored, so a session without traffic
+    /// takes no memory.
     fn change<R>(&self, id: &str, source: Source, change: impl FnOnce(&mut Tally) -> R) -> R {
         let entry = self.known.entry(id.into());
         let mut tally = match &entry {
@@ -335,17 +339,20 @@ impl Session {
     }
 }
 
-/// Whether it can be one: it goes into a file of words and lines.
+/// Returns whether `text` is a valid Acct-Session-Id. It must be safe to write into a file of space-separated
+/// words.
 fn is_id(text: &str) -> bool {
     (1..=ID_OCTETS_MAX).contains(&text.len()) && text.bytes().all(|octet| octet.is_ascii_graphic())
 }
 
-/// Reports of these sessions, ready to be sent: one at least, for it tells our wall clock, too.
+/// Encodes these sessions' totals as reports. There is always at least one, because it also carries this
+/// node's wall clock.
 pub fn encode<'a>(unix: Duration, sessions: impl Iterator<Item = (&'a str, Totals)>) -> Vec<Vec<u8>> {
     encode_closing(unix, sessions, 0)
 }
 
-/// The same, with the Stop before which this node has said its last word once all of this is said.
+/// Like [`encode`], and also declares the counters final for all sessions whose Stop is below
+/// `closed_before`.
 pub fn encode_closing<'a>(
     unix: Duration,
     sessions: impl Iterator<Item = (&'a str, Totals)>,
@@ -367,7 +374,7 @@ pub fn encode_closing<'a>(
         let report = Counters {
             sessions: counters.by_ref().take(SESSIONS_PER_FRAME).collect(),
             unix_ms,
-            // True once the last part is there.
+            // The counters are final only once the last frame has arrived.
             closed_before: if counters.peek().is_none() {
                 closed_before
             } else {
@@ -380,7 +387,7 @@ pub fn encode_closing<'a>(
     frames
 }
 
-/// What gets from this node to the LACs, ready to be sent.
+/// Encodes a report with this node's path MTU to each LAC.
 pub fn encode_ways(unix: Duration, ways: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
     let octets = |lac| match lac {
         IpAddr::V4(lac) => lac.octets().to_vec(),

@@ -1,17 +1,18 @@
-//! The totals of all sessions at one moment. A node keeps two or three such moments, so the totals are stored as varints.
+//! A compact snapshot of all sessions' traffic totals. A node keeps two or three snapshots, so the totals are
+//! stored as varints.
 
 use super::Totals;
 
 /// The totals of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
-    /// What this node has forwarded itself, in all its processes. To be reported.
+    /// The traffic that all processes of this node have forwarded. It is reported to the other members.
     pub own: Totals,
-    /// The sum over all nodes. To be shown.
+    /// The sum over all nodes, which operators see.
     pub shown: Totals,
 }
 
-/// See the module.
+/// The totals of all sessions at one moment, by Acct-Session-Id.
 #[derive(Debug, Default)]
 pub struct Sums {
     /// All accounting IDs, without separators.
@@ -29,7 +30,7 @@ struct Place {
 }
 
 impl Sums {
-    /// The IDs must ascend.
+    /// Builds a snapshot from sessions that are sorted by ID.
     pub(super) fn of_sorted<'a>(sessions: impl Iterator<Item = (&'a str, Sum)>) -> Self {
         let offset =
             |bytes: usize| u32::try_from(bytes).expect("the totals of a full table take less than 4 GiB");
@@ -47,7 +48,7 @@ impl Sums {
         sums
     }
 
-    /// Those of one session.
+    /// Returns the totals of one session.
     pub fn get(&self, id: &str) -> Option<Sum> {
         let at = self
             .places

@@ -1,15 +1,17 @@
-//! What is known about the traffic of one session, in a form that members can merge in any order.
+//! The traffic counters of one session, in a form that members can merge in any order.
 //!
-//! Each process counts from zero, and has its own [`Part`]. A part also has a *base*: a lower bound of what the node's
-//! earlier processes forwarded. A node's total is found by going through its parts from the oldest:
+//! Each process counts from zero, and has its own [`Part`]. A part also has a *base*: a lower bound of what
+//! the node's earlier processes forwarded. A node's total is found by going through its parts from the
+//! oldest:
 //!
 //! ```text
 //! total = max(total, base) + counted
 //! ```
 //!
-//! Merging takes the maximum of each number, so a total never decreases and never exceeds the real traffic. A process
-//! that has lost its files starts with a base that is too low, and the parts that other members hold make up for that.
-//! Folding a part into the base of the next one leaves the total unchanged, which keeps the size bounded.
+//! Merging takes the maximum of each number, so a total never decreases and never exceeds the real traffic. A
+//! process that has lost its files starts with a base that is too low, and the parts that other members hold
+//! make up for that. Folding a part into the base of the next one leaves the total unchanged, which keeps the
+//! size bounded.
 
 use holdfast_cluster::NodeId;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -17,7 +19,8 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::Totals;
 
-/// Parts per node. Beyond that, the oldest is folded although an absent member may know more about it.
+/// Maximum parts per node. Beyond that, the oldest part is folded, although an absent member may have newer
+/// values for it.
 pub const NODE_PARTS_MAX: usize = 4;
 
 /// Parts per session, including those of removed members. The tally must fit into a frame.
@@ -32,7 +35,7 @@ pub struct Incarnation {
 }
 
 impl Incarnation {
-    /// For a total that may include any of the node's processes. It sorts last, so nothing is added to it.
+    /// Marks a total that may include any of the node's processes. It sorts last, so nothing is added to it.
     pub const UNKNOWN: Self = Self {
         generation: u64::MAX,
         number: 0,
@@ -71,7 +74,7 @@ pub fn total(parts: &[Part]) -> Totals {
     })
 }
 
-/// See the module.
+/// One session's traffic counters, with one part for each process that has forwarded its packets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Sorted by node and incarnation.
@@ -96,7 +99,7 @@ impl Tally {
         self.by_node().map(total).fold(Totals::default(), Totals::plus)
     }
 
-    /// Without the other nodes' parts.
+    /// Returns a copy with only the parts of `node`.
     pub fn only(&self, node: NodeId) -> Self {
         Self {
             parts: self.of(node).to_vec(),
@@ -115,7 +118,8 @@ impl Tally {
             &parts[..parts
                 .partition_point(|part| part.incarnation < incarnation || is_planted(Bug::CountedTwice))],
         );
-        // Of this process, a total without details can include no more than was recorded here before.
+        // A total without details includes at most the traffic that this process has recorded before. The
+        // rest is from earlier processes.
         let recorded = find(incarnation).map_or_else(Totals::default, |part| part.counted);
         let unexplained =
             find(Incarnation::UNKNOWN).map_or_else(Totals::default, |part| part.base.minus(recorded));
@@ -128,7 +132,7 @@ impl Tally {
         });
     }
 
-    /// Returns `false` if a part found no room.
+    /// Merges another tally. Returns `false` if a part was dropped because the tally is full.
     pub fn merge(&mut self, other: &Self) -> bool {
         if !is_planted(Bug::BilledNotShared) {
             self.billed = self.billed.highest(other.billed);
@@ -136,7 +140,7 @@ impl Tally {
         other.parts.iter().filter(|part| !self.add(**part)).count() == 0
     }
 
-    /// Merges one part. Returns `false` if there is no room for it.
+    /// Merges one part. Returns `false` if the tally is full.
     pub fn add(&mut self, part: Part) -> bool {
         match self.parts.binary_search_by_key(&part.key(), Part::key) {
             Ok(at) => {
@@ -161,7 +165,8 @@ impl Tally {
         long.into_iter().for_each(|node| self.shorten(node, 1));
     }
 
-    /// Varints: `billed`, and then the node, generation, number, base and count of each part.
+    /// Encodes the tally as varints: `billed`, and then the node, generation, number, base and count of each
+    /// part.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(32 * (1 + self.parts.len()));
         self.billed.encode(&mut bytes);
@@ -204,7 +209,8 @@ impl Tally {
             ..self.parts.partition_point(|part| part.node <= node)
     }
 
-    /// Keeps `most` incarnations of a node that has parts, and a total without details only if it adds something.
+    /// Folds a node's oldest parts until `most` remain, and drops a redundant total without details. The node
+    /// must have a part.
     fn shorten(&mut self, node: NodeId, most: usize) {
         let mut range = self.range(node);
         let last = self.parts[range.end - 1];

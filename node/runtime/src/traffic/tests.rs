@@ -1,4 +1,4 @@
-//! Seeded properties of the merge, and the exchange between a few members.
+//! Seeded property tests of merging traffic counters, and tests of their exchange between members.
 
 use std::time::Duration;
 
@@ -35,9 +35,10 @@ fn identity(node: u64, number: u64) -> (NodeId, Incarnation) {
     )
 }
 
-/// Every state that three nodes have had in a random history, and the traffic that they have forwarded.
+/// Returns every state that three nodes have had in a random history, and the traffic that they have
+/// forwarded.
 ///
-/// A node restarts from any earlier state of any node or from nothing, and hears arbitrarily old states.
+/// A node restarts from any earlier state of any node or from nothing, and receives arbitrarily old states.
 fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, Totals) {
     let (mut states, mut forwarded) = (vec![Tally::default()], 0);
     let mut nodes = [(); 3].map(|()| (Tally::default(), 1, 0));

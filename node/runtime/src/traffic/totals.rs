@@ -6,15 +6,15 @@ use prost::encoding::{decode_varint, encode_varint};
 /// Octets and packets of one session since it began, over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// From the subscriber, packets.
+    /// Packets from the subscriber.
     pub rx_packets: u64,
-    /// From the subscriber, octets of IP packets.
+    /// Bytes of IP packets from the subscriber.
     pub rx_octets: u64,
-    /// To the subscriber, packets.
+    /// Packets to the subscriber.
     pub tx_packets: u64,
-    /// To the subscriber, octets of IP packets.
+    /// Bytes of IP packets to the subscriber.
     pub tx_octets: u64,
-    /// Either way; of this process alone.
+    /// Packets dropped in either direction, by the current process only.
     pub drops: u64,
 }
 
@@ -35,12 +35,12 @@ impl Totals {
         self.each(other, u64::saturating_add)
     }
 
-    /// The higher, field by field.
+    /// Returns the maximum of each field.
     pub fn highest(self, other: Self) -> Self {
         self.each(other, u64::max)
     }
 
-    /// The difference, field by field, or zero.
+    /// Returns the saturating difference of each field.
     pub fn minus(self, other: Self) -> Self {
         self.each(other, u64::saturating_sub)
     }

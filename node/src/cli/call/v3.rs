@@ -50,7 +50,7 @@ fn parse_cookie(text: &str) -> Result<CookieLength, &'static str> {
 }
 
 impl V3Args {
-    /// `None` for a call in L2TPv2 only.
+    /// Validates the arguments and returns the L2TPv3 settings, or `None` if the call uses only L2TPv2.
     pub(super) fn dialling(
         self,
         user: &str,

@@ -20,13 +20,13 @@ use zeroize::Zeroizing;
 
 use crate::config::pem;
 
-/// Where Kubernetes puts a pod's account.
+/// The directory in which Kubernetes mounts the pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Octets of an answer; a Secret has a million at most, and comes in base64.
+/// The maximum size of a response. A Secret holds at most 1 MiB, and is sent in base64.
 const ANSWER_MAX: usize = 4 * 1024 * 1024;
 
-/// Kubernetes, as this pod's account may use it.
+/// A Kubernetes API client with the permissions of this pod's service account.
 pub struct Api {
     host: String,
     port: u16,
@@ -36,7 +36,7 @@ pub struct Api {
 }
 
 impl Api {
-    /// As its environment and its account say.
+    /// Creates the client from the pod's environment variables and service account files.
     pub fn of_pod() -> Result<Self, String> {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| {
@@ -77,12 +77,12 @@ impl Api {
         })
     }
 
-    /// The address of something in this pod's namespace, such as `secrets/NAME`.
+    /// Returns the API path of a resource in this pod's namespace, such as `secrets/NAME`.
     pub fn own(&self, what: &str) -> String {
         format!("/api/v1/namespaces/{}/{what}", self.namespace)
     }
 
-    /// `None`: there is nothing of that name.
+    /// Reads an object. Returns `None` if it does not exist.
     pub async fn read(&self, path: &str) -> Result<Option<Value>, String> {
         match self.ask(Method::GET, path, None).await? {
             (StatusCode::OK, object) => Ok(Some(object)),
@@ -91,7 +91,7 @@ impl Api {
         }
     }
 
-    /// `path` is that of its kind.
+    /// Creates an object in the collection at `path`.
     pub async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
         match self.ask(Method::POST, path, Some(object)).await? {
             (StatusCode::CREATED, _) => Ok(()),
@@ -99,7 +99,7 @@ impl Api {
         }
     }
 
-    /// Without waiting for anybody. What is gone already is well.
+    /// Deletes an object without a grace period. Succeeds if the object no longer exists.
     pub async fn delete(&self, path: &str) -> Result<(), String> {
         let at_once = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0 });
         match self.ask(Method::DELETE, path, Some(&at_once)).await? {

@@ -14,13 +14,13 @@ use super::api::Api;
 use super::in_pod;
 use crate::cli::CliError;
 
-/// Members that a cluster may have.
+/// The maximum number of members in a cluster.
 const MEMBERS_MAX: usize = 9;
-/// How long a node may take to be known as lost.
+/// How long to wait for Kubernetes to mark a lost node as not ready.
 const SILENCE: Duration = Duration::from_secs(90);
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Whose members, on which nodes.
+/// The arguments of `holdfast cluster lost`.
 #[derive(Debug, Args)]
 pub struct LostArgs {
     /// Name of the StatefulSet
@@ -30,7 +30,7 @@ pub struct LostArgs {
     nodes: Vec<String>,
 }
 
-/// Deletes the pods that were there, and the claims to volumes that were.
+/// Deletes the pods on the lost Kubernetes nodes, and the claims to local volumes of those nodes.
 pub fn lost(args: &LostArgs) -> Result<(), CliError> {
     in_pod(async |api| free(args, api).await)
 }
@@ -44,7 +44,7 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
             await_silence(api, node).await?;
         }
     }
-    // Once more: meanwhile one may have come up elsewhere.
+    // Query again: a member may have started on another node during the wait.
     let (mut there, mut lost) = (0, Vec::new());
     for member in &members {
         there += usize::from(api.read(&member.claim).await?.is_some());
@@ -72,7 +72,8 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
     })
 }
 
-/// A member is ready only while it has a quorum. Without the lost members, that is so after a promotion.
+/// Returns whether a surviving member is ready, which requires a quorum. Without the lost members, it has one
+/// only after a promotion.
 async fn has_ready_survivor(api: &Api, members: &[Member], lost: &[String]) -> Result<bool, String> {
     for member in members.iter().filter(|member| !lost.contains(&member.pod)) {
         if api.read(&member.pod).await?.is_some_and(|pod| is_ready(&pod)) {
@@ -90,7 +91,7 @@ async fn left_at(api: &Api, members: &[Member], node: &str) -> Result<Vec<String
     Ok(left)
 }
 
-/// What Kubernetes has of one member, by its addresses.
+/// The API paths of one member's pod and volume claim.
 struct Member {
     pod: String,
     claim: String,
@@ -104,7 +105,8 @@ impl Member {
         }
     }
 
-    /// What of it can be nowhere but at this node: the claim to a disk there comes before the pod that has it.
+    /// Returns the API paths of this member's resources that are tied to `node`. The claim to a local volume
+    /// is listed before the pod that uses it.
     async fn left_at(&self, api: &Api, node: &str) -> Result<Vec<String>, String> {
         let claim = api.read(&self.claim).await?;
         let volume = claim
@@ -118,13 +120,13 @@ impl Member {
         let has_disk = volume.is_some_and(|volume| is_disk_of(&volume, node));
         let is_there = pod.as_ref().is_some_and(|pod| pod["spec"]["nodeName"] == node);
         let claim = has_disk.then(|| self.claim.clone());
-        // One that waits for the disk waits for ever.
+        // A pod that waits for a volume of the lost node would wait forever.
         let pod = (pod.is_some() && (has_disk || is_there)).then(|| self.pod.clone());
         Ok(claim.into_iter().chain(pod).collect())
     }
 }
 
-/// Kubernetes takes most of a minute to see that a node is gone.
+/// Waits until `node` is no longer ready. Kubernetes takes almost a minute to detect a failed node.
 async fn await_silence(api: &Api, node: &str) -> Result<(), String> {
     let until = Instant::now() + SILENCE;
     while api
@@ -151,7 +153,8 @@ fn is_ready(node_or_pod: &Value) -> bool {
     })
 }
 
-/// Whether a volume can be had at this node alone: whatever label its kind knows nodes by, it has their names.
+/// Returns whether the volume is available only on `node`. Storage drivers use different affinity labels, but
+/// the value is always the node's name.
 fn is_disk_of(volume: &Value, node: &str) -> bool {
     let is_there =
         |expression: &Value| expression["operator"] == "In" && expression["values"] == json!([node]);

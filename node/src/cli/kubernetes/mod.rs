@@ -10,7 +10,7 @@ pub use secrets::{SecretsArgs, secrets};
 
 use super::{CliError, output};
 
-/// Does something by the account of this pod, and prints what was done.
+/// Runs `work` with an API client for this pod's service account, and prints the message that it returns.
 fn in_pod(work: impl AsyncFnOnce(&Api) -> Result<String, String>) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::Failure(error.to_string()))?;

@@ -17,7 +17,7 @@ use crate::cli::CliError;
 use crate::config::is_cluster_id;
 use crate::peers::issue::{Authority, Validity};
 
-/// Which Secrets, for which cluster.
+/// The arguments of `holdfast cluster secrets`.
 #[derive(Debug, Args)]
 pub struct SecretsArgs {
     /// Name of the Secret for the node certificates and keys
@@ -32,7 +32,7 @@ pub struct SecretsArgs {
     members: u8,
 }
 
-/// Makes what is not there yet, and leaves the rest as it is.
+/// Creates the Secrets that are missing, and leaves existing ones unchanged.
 pub fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
     if !is_cluster_id(&args.id) {
         return Err(CliError::Usage(format!(
@@ -90,10 +90,10 @@ async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
     ))
 }
 
-/// What is in a Secret, by name.
+/// The contents of a Secret, by key.
 type Parts = BTreeMap<String, Zeroizing<String>>;
 
-/// `None`: there is no such Secret.
+/// Reads a Secret. Returns `None` if it does not exist.
 async fn read(api: &Api, name: &str) -> Result<Option<Parts>, String> {
     let secret = api.read(&api.own(&format!("secrets/{name}"))).await?;
     let parts = secret.map(|secret| {

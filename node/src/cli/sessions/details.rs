@@ -8,7 +8,7 @@ use crate::cli::{CliError, NodeArgs, connect, query};
 use crate::names;
 use crate::service::details::lines;
 
-/// Sessions that an error message lists when several match.
+/// The maximum number of sessions that the error message lists when several match.
 const LISTED_MAX: usize = 10;
 
 /// What `--json` prints.
@@ -41,7 +41,7 @@ pub fn show(node: &NodeArgs, who: &str, period: Period, json: bool) -> Result<()
 
 fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
     let (mut found, mut count) = (Vec::new(), 0);
-    // User names match in any letter case, but one that is spelled as it was asked for wins.
+    // User names match case-insensitively, but an exact match takes precedence.
     let (mut exact, mut exact_count) = (None, 0);
     let request = Request::Find { who: who.to_owned() };
     connect::connect(node)?.request::<CliError>(request, |reply| {

@@ -34,10 +34,10 @@ const POOL6_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-IPv6-P
                                Delegated-IPv6-Prefix-Pool. A subscriber whose pool is named in another attribute gets the default pool";
 const WINS: &str = "subscribers get no WINS servers";
 
-/// Options of a section, and the note on them.
+/// A section, some of its options, and the note for those options.
 type Row = (&'static str, &'static [&'static str], &'static str);
 
-/// Options whose loss subscribers or billing can notice, unless they are 0.
+/// Unsupported options whose absence subscribers or billing can notice, unless they were set to 0.
 const CHANGES: &[Row] = &[
     ("auth", &["any-login", "noauth"], NO_AUTHENTICATION),
     (
@@ -123,7 +123,7 @@ const CHANGES: &[Row] = &[
     ("wins", &["wins1", "wins2"], WINS),
 ];
 
-/// Options that the service does not depend on.
+/// Unsupported options that do not affect the service.
 const UNUSED: &[Row] = &[
     (
         "auth",
@@ -258,7 +258,7 @@ const UNUSED: &[Row] = &[
     ("shaper", &["verbose"], LOG),
 ];
 
-/// Sections with one note for all their other options.
+/// One note for all remaining options of each of these sections.
 const SECTIONS: &[(&[&str], &str)] = &[
     (&["cli"], "the holdfast commands use a local socket (see [api])"),
     (&["connlimit"], ADMISSION),
@@ -273,7 +273,7 @@ const SECTIONS: &[(&[&str], &str)] = &[
     (&["pppd-compat", "pppd_compat"], "Holdfast runs no scripts"),
 ];
 
-/// Modules whose loss subscribers can notice.
+/// Unsupported modules whose absence subscribers can notice.
 const CHANGED_MODULES: &[(&[&str], &str)] = &[
     (
         &["auth_mschap_v1"],
@@ -299,7 +299,7 @@ const UNUSED_MODULES: &[(&[&str], &str)] = &[
     (&["vlan-mon", "vlan_mon"], OTHER_ACCESS),
 ];
 
-/// Writes the note on an option that no other part of the import has taken.
+/// Adds the note for an option that no other part of the import has converted.
 pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
     let find = |rows: &[Row]| {
         let fits = |(of, names, _): &&Row| *of == section && names.contains(&setting.name.as_str());
@@ -316,7 +316,7 @@ pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
     }
 }
 
-/// Writes the note on a module whose work Holdfast does not do.
+/// Adds the note for a module that has no counterpart in Holdfast.
 pub(super) fn module(name: &str, origin: Origin, draft: &mut Draft) {
     match (named(CHANGED_MODULES, name), named(UNUSED_MODULES, name)) {
         (Some(why), _) => draft.warn(origin, why),

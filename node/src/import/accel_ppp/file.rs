@@ -12,18 +12,18 @@ const REPEATED: &str = "repeats a section. accel-ppp reads only the first sectio
 /// A line in a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// What stands before `=`.
+    /// The text before `=`.
     pub name: String,
-    /// What stands behind it.
+    /// The text after `=`.
     pub value: Option<String>,
-    /// The whole line: lists of addresses have commas and signs of their own.
+    /// The whole line. Address ranges need it, because they have their own syntax with commas and `=`.
     pub raw: String,
     pub origin: Origin,
     pub is_latin1: bool,
 }
 
 impl Setting {
-    /// Its value; empty if it has none.
+    /// Returns the value, or an empty string if there is none.
     pub fn text(&self) -> &str {
         self.value.as_deref().unwrap_or_default()
     }
@@ -34,7 +34,7 @@ impl Setting {
 pub struct Settings {
     sections: BTreeMap<String, Vec<Setting>>,
     current: Option<String>,
-    /// Braces that are open.
+    /// The number of open braces.
     depth: usize,
 }
 
@@ -74,7 +74,7 @@ impl Settings {
         all.find(|setting| setting.name == name).map(Setting::text)
     }
 
-    /// Takes an option. Of several the first one counts.
+    /// Removes and returns an option. If it occurs more than once, the first occurrence applies.
     pub fn take(&mut self, section: &str, name: &str, draft: &mut Draft) -> Option<Setting> {
         let all = self.sections.get_mut(section)?;
         let mut found: Option<Setting> = None;
@@ -93,7 +93,7 @@ impl Settings {
         found
     }
 
-    /// Takes all options of a section that fit.
+    /// Removes and returns all options of a section that match the predicate `fits`.
     pub fn take_all(&mut self, section: &str, fits: impl Fn(&Setting) -> bool) -> Vec<Setting> {
         let all = self.sections.get_mut(section);
         all.map_or_else(Vec::new, |all| {
@@ -101,7 +101,7 @@ impl Settings {
         })
     }
 
-    /// What nobody has taken, with the names of its sections.
+    /// Returns the options that were not taken, each with the name of its section.
     pub fn into_rest(self) -> impl Iterator<Item = (String, Setting)> {
         let of_section = |(section, settings): (String, Vec<Setting>)| {
             settings
@@ -145,7 +145,7 @@ impl Settings {
             self.depth += usize::from(is_open);
             value.strip_suffix('{').map_or(value, str::trim_ascii_end)
         });
-        // Addresses stand where names do, with further parts behind commas.
+        // In an address range, the name is followed by comma-separated parameters. Show only the range.
         let shown = name.split(',').next().unwrap_or(name);
         let origin = line.origin(format!("[{section}] {shown}"));
         let settings = self.sections.entry(section).or_default();

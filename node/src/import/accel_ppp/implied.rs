@@ -1,4 +1,5 @@
-//! Notes on behaviour of accel-ppp that no single line asks for: its defaults, combinations of options, and its CoA.
+//! Notes on implicit behaviour of accel-ppp that differs in Holdfast: its defaults, combinations of options,
+//! and its CoA handling.
 
 use super::{Reader, leading_number};
 use crate::import::source::Origin;

@@ -16,7 +16,7 @@ pub(super) struct Families {
 }
 
 impl Reader<'_> {
-    /// `[login]`, but for its pools, and `[ppp] address_conflict`.
+    /// Writes `[login]`, except for its pool keys, and `[ppp] address_conflict`.
     pub(super) fn login(&mut self) -> Families {
         self.family("ipv4", true);
         let ipv6 = self.family("ipv6", false);
@@ -62,7 +62,7 @@ impl Reader<'_> {
         false
     }
 
-    /// `single-session` and `check-ip`.
+    /// Converts `single-session` and `check-ip`.
     fn duplicates(&mut self) {
         let ignores_case = self.positive("common", "single-session-ignore-case").is_some();
         let mut replaces = false;

@@ -1,9 +1,9 @@
 //! Imports `accel-ppp.conf`, with its included files and its `chap-secrets`.
 //!
-//! Of accel-ppp's access methods, only L2TP has a counterpart. `modules` determines which sections were in use.
-//! `settings` converts the tunnel and PPP options, `login` the login rules, `radius` the servers, `shaper` the rate
-//! limits, `pools` the addresses and `secrets` the local users. `elsewhere` has the notes on all other options,
-//! and `implied` those on defaults and combinations.
+//! Of accel-ppp's access methods, only L2TP has a counterpart. `modules` determines which sections were in
+//! use. `settings` converts the tunnel and PPP options, `login` the login rules, `radius` the servers,
+//! `shaper` the rate limits, `pools` the addresses and `secrets` the local users. `unsupported` has the notes
+//! on all other options, and `implied` those on defaults and combinations.
 
 mod elsewhere;
 mod file;
@@ -23,13 +23,14 @@ use super::source::{Files, SourceError};
 use file::{Setting, Settings};
 use modules::Modules;
 
-/// Fills the draft.
+/// Converts the accel-ppp configuration into `draft`.
 ///
 /// # Errors
-/// The file is none of accel-ppp, or there are too many.
+/// The file is not an accel-ppp configuration, or it includes too many files.
 pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceError> {
     let settings = Settings::read(files, draft)?;
-    // Without it accel-ppp does nothing; the other sections' names are found in other programs' files too.
+    // accel-ppp does nothing without `[modules]`, so it identifies the format. Other programs use the other
+    // section names too.
     if !settings.has("modules") {
         return Err(SourceError::Foreign {
             name: files.first_name().to_owned(),
@@ -78,7 +79,7 @@ impl Reader<'_> {
         self.settings.take(section, name, self.draft)
     }
 
-    /// One that may be misspelt, which is listed.
+    /// Takes an option and parses its value. Adds a warning if the value is invalid.
     fn parse<T: std::str::FromStr>(&mut self, section: &str, name: &str, kind: &str) -> Option<(T, Setting)> {
         let setting = self.take(section, name)?;
         match setting.value.as_deref().and_then(|value| value.parse().ok()) {
@@ -106,12 +107,12 @@ impl Reader<'_> {
         Some((number, setting))
     }
 
-    /// For options where 0 means off, or the default.
+    /// Takes a numeric option and ignores the value 0, which means off or the default.
     fn positive(&mut self, section: &str, name: &str) -> Option<(u32, Setting)> {
         self.number(section, name).filter(|(number, _)| *number > 0)
     }
 
-    /// Carries a positive number over as it is.
+    /// Copies a positive number unchanged.
     fn copy_number(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some((number, setting)) = self.positive(section, name) {
             let number = Item::new(i64::from(number), setting.origin);
@@ -119,7 +120,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Carries a positive number of seconds over as a duration.
+    /// Converts a positive number of seconds to a duration.
     fn copy_seconds(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some((seconds, setting)) = self.positive(section, name) {
             let duration = Item::new(format!("{seconds}s"), setting.origin);
@@ -127,7 +128,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Carries a text over as it is.
+    /// Copies a text value unchanged.
     fn copy_text(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some(setting) = self.take(section, name) {
             let text = Item::new(setting.value.unwrap_or_default(), setting.origin);
@@ -146,7 +147,7 @@ impl Reader<'_> {
             .remark("accel-ppp did not read these attributes. Remove a name to have Holdfast apply it.");
     }
 
-    /// A secret that stands in a line.
+    /// Converts a secret from the line `setting`, and warns if it is not UTF-8.
     fn secret(&mut self, secret: &str, setting: &Setting) -> Item {
         if setting.is_latin1 && !secret.is_ascii() {
             self.draft.warn(setting.origin.clone(), NOT_UTF8);

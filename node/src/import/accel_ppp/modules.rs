@@ -13,7 +13,7 @@ const METHODS: [(&str, &str); 3] = [
     ("auth_chap_md5", "chap-md5"),
     ("auth_pap", "pap"),
 ];
-/// Modules whose work Holdfast does.
+/// Modules whose function is built into Holdfast.
 const BUILT_IN: [&str; 8] = [
     "l2tp",
     "radius",
@@ -58,7 +58,7 @@ impl Modules {
 }
 
 impl Reader<'_> {
-    /// Reads the list, writes `[ppp] auth`, and sets aside the sections that were not in use.
+    /// Reads the module list, writes `[ppp] auth`, and removes the sections whose module is not loaded.
     pub(super) fn modules(&mut self) {
         let mut methods = Vec::new();
         for setting in self.settings.take_all("modules", |_| true) {
@@ -90,7 +90,8 @@ impl Reader<'_> {
     }
 }
 
-/// A module may also be named by its library, such as `/usr/lib/accel-ppp/libradius.so`.
+/// Returns the module's name. A module may also be given as its library path, such as
+/// `/usr/lib/accel-ppp/libradius.so`.
 fn module_name(line: &str) -> &str {
     let file = line.rsplit('/').next().unwrap_or(line);
     let library = file.strip_prefix("lib").and_then(|rest| rest.strip_suffix(".so"));

@@ -27,7 +27,7 @@ const STRICTER_DENY: &str = "accel-ppp still gave MPPE to a client that asked fo
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Deny,
-    /// Only if the client asks. Holdfast has no such mode.
+    /// MPPE is used only if the client requests it. Holdfast has no such mode.
     Allow,
     Prefer,
     Require,
@@ -68,7 +68,7 @@ impl Reader<'_> {
             .any(|other| self.modules.is_before(other, MS_CHAP_V2));
         let (value, note) = match mode {
             Mode::Deny => (None, follows_radius.then_some(STRICTER_DENY)),
-            // A mere default must not change how every subscriber authenticates.
+            // A default that the operator never chose must not change how every subscriber authenticates.
             Mode::Allow if reorders && origin.is_default() => (None, Some(NOT_OFFERED)),
             Mode::Allow => (Some("optional"), Some(OFFERED)),
             Mode::Prefer => (Some("optional"), None),

@@ -11,7 +11,7 @@ use crate::import::addresses::{Range, prefixes, to_last_octet, with_length};
 use crate::import::draft::{DraftTable, Item};
 use crate::import::source::Origin;
 
-/// Where RADIUS assigns every address, accel-ppp needs no pool.
+/// The note for a gateway without a pool. accel-ppp needs no pool if RADIUS assigns every address.
 const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even if RADIUS assigns all addresses: set \
                             gateway to this address, prefixes to a small prefix such as a /30, and \
                             default to false";
@@ -24,13 +24,13 @@ const NO_RADIUS_GATEWAY: &str = "is not set, so accel-ppp ignored Framed-IP-Addr
                                  Holdfast assigns the address in the RADIUS reply; add Framed-IP-Address \
                                  to [aaa] ignore_attributes to keep ignoring it";
 
-/// One kind of address that pools hand out.
+/// One kind of address or prefix that pools assign.
 struct Kind {
     /// The option of `[l2tp]` that names the default pool.
     option: &'static str,
     /// Its counterpart in `[login]`.
     key: &'static str,
-    /// The module without which subscribers get none.
+    /// The accel-ppp module that assigns this kind.
     module: &'static str,
     has: fn(&Pool) -> bool,
 }
@@ -75,7 +75,7 @@ struct Pool {
     delegated_length: Option<(i64, Origin)>,
 }
 
-/// Of several with one name there is one.
+/// Returns the pool with this name, and creates it if necessary.
 fn named<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
     let place = pools.iter().position(|pool| pool.name == name);
     let place = place.unwrap_or_else(|| {
@@ -95,7 +95,7 @@ fn part<'l>(line: &'l str, name: &str) -> Option<&'l str> {
 }
 
 impl Reader<'_> {
-    /// `[[pool]]`
+    /// Writes the `[[pool]]` sections.
     pub(super) fn pools(&mut self, families: Families) -> Gateways {
         let (gateway, gateways) = self.gateway();
         let mut pools = Vec::new();
@@ -135,7 +135,7 @@ impl Reader<'_> {
             if pool.name.is_empty() {
                 pool.name.clone_from(&unnamed);
             }
-            // One pool has to be there; a further one goes if none of its prefixes can stay.
+            // One pool is required. Any further pool is removed if validation rejects all its prefixes.
             let origin = pool.ranges.first().map(|range| range.origin.clone());
             let mut table = table(pool, gateway.clone());
             table.origin = origin.filter(|_| index > 0);
@@ -144,7 +144,8 @@ impl Reader<'_> {
         gateways
     }
 
-    /// accel-ppp has one for each source of addresses; all of them are its own address in a session.
+    /// Reads `gw-ip-address`, the LNS's own address in a session. accel-ppp has one per address source, and
+    /// the import uses the first.
     fn gateway(&mut self) -> (Option<(Ipv4Addr, Origin)>, Gateways) {
         let settings =
             ["ip-pool", "radius", "chap-secrets"].map(|section| self.take(section, "gw-ip-address"));
@@ -196,7 +197,7 @@ impl Reader<'_> {
                 "allocator: subscribers get single addresses of this range, not a /30 each",
             );
         }
-        // The older way to name a pool is a bare word behind the comma.
+        // The older syntax for a pool's name is a bare word after the comma.
         let bare = line.split(',').nth(1).filter(|word| !word.contains('='));
         let pool = named(pools, part(line, "name").or(bare).unwrap_or_default().trim());
         let origin = setting.origin.clone();
@@ -206,7 +207,7 @@ impl Reader<'_> {
         pool.ranges.push(Range { first, last, origin });
     }
 
-    /// `PREFIX,LENGTH`, where each session gets a prefix of that length.
+    /// Converts a line `PREFIX,LENGTH`, from which each session gets a prefix of that length.
     fn prefix(&mut self, setting: Setting, pools: &mut Vec<Pool>) {
         let is_delegated = setting.name == "delegate";
         let line = if is_delegated {
@@ -274,14 +275,14 @@ impl Reader<'_> {
                 pool.is_default = true;
                 return true;
             }
-            // A subscriber from RADIUS gets IPv6 only from a pool that is named.
+            // A RADIUS subscriber gets IPv6 only from a pool that is selected by name.
             None => Item::own(unnamed),
         };
         self.draft.section("login").set(kind.key, name);
         true
     }
 
-    /// Removes the IPv6 prefixes that accel-ppp handed to no subscriber.
+    /// Removes the IPv6 prefixes that accel-ppp never assigned.
     fn drop_unused_ipv6(&mut self, pools: &mut Vec<Pool>, families: Families) {
         let mut unused: Vec<(Option<Origin>, &str)> = Vec::new();
         if !families.ipv6 {
@@ -318,7 +319,7 @@ impl Reader<'_> {
     }
 }
 
-/// A name for the pool without one, which no other pool has.
+/// Returns a unique name for accel-ppp's unnamed pool.
 fn unused_name(pools: &[Pool]) -> String {
     let mut name = "default".to_owned();
     while pools.iter().any(|pool| pool.name == name) {

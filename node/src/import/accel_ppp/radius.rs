@@ -14,7 +14,7 @@ use crate::import::{UNSIGNED_REPLIES, dae};
 const DAE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
 /// The default of `[radius] timeout`, which is longer than Holdfast's.
 const TIMEOUT: &str = "3s";
-/// Parts of a `server` that have no counterpart.
+/// The parameters of a `server` option that have no counterpart, each with its note.
 const PARTS: [(&str, &str); 4] = [
     ("req-limit", elsewhere::REQUEST_LIMIT),
     ("max-fail", elsewhere::SERVER_FAILURES),
@@ -34,10 +34,10 @@ const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have different
                         Calling-Station-Id. Holdfast sends these addresses as Tunnel-Server-Endpoint and \
                         Tunnel-Client-Endpoint";
 
-/// A key of `[[radius]]`, and what accel-ppp has for all servers.
+/// A key of `[[radius]]`, and accel-ppp's global value for it.
 type Timer = (&'static str, Option<(u32, Setting)>);
 
-/// `ADDRESS,SECRET[,PART=VALUE]`
+/// A parsed `server` option: `ADDRESS,SECRET[,PARAMETER=VALUE]`.
 struct Server {
     address: IpAddr,
     secret: String,
@@ -46,7 +46,7 @@ struct Server {
 }
 
 impl Server {
-    /// The older way has the two ports as second and third part.
+    /// Parses a server option. In the older syntax, the two ports follow the secret without names.
     fn read(setting: &Setting) -> Option<Self> {
         match setting.name.as_str() {
             "auth-server" => return Self::for_one_use(setting, "auth-port", "acct-port"),
@@ -75,7 +75,7 @@ impl Server {
         })
     }
 
-    /// `ADDRESS[:PORT],SECRET` of the older options `auth-server` and `acct-server`.
+    /// Parses `ADDRESS[:PORT],SECRET`, the value of the older options `auth-server` and `acct-server`.
     fn for_one_use(setting: &Setting, used: &str, unused: &str) -> Option<Self> {
         let (place, secret) = setting.text().split_once(',')?;
         let (address, port) = place
@@ -94,7 +94,7 @@ impl Server {
         })
     }
 
-    /// What no two servers have in common.
+    /// Returns the key that identifies duplicates: the address, the ports and the backup flag.
     fn place(&self) -> (IpAddr, [Option<u16>; 2], bool) {
         let ports = [("auth-port", 1812), ("acct-port", 1813)];
         let ports = ports.map(|(name, usual)| self.part(name).map_or(Some(usual), |port| port.parse().ok()));
@@ -108,7 +108,7 @@ impl Server {
 }
 
 impl Reader<'_> {
-    /// `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]`, `[[coa_client]]`
+    /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
     pub(super) fn radius(&mut self) {
         if !self.modules.has("radius") {
             return;
@@ -191,7 +191,7 @@ impl Reader<'_> {
         table
     }
 
-    /// Where Disconnect- and CoA-Requests arrive, and their secret.
+    /// Returns the listen address and the secret for Disconnect and CoA requests.
     fn dae_server(&mut self) -> Option<(SocketAddr, String, Setting)> {
         let Some(setting) = self.take("radius", "dae-server") else {
             let setting = self.take("radius", "dm_coa_secret")?;
@@ -209,7 +209,8 @@ impl Reader<'_> {
         Some((listen, secret.to_owned(), setting))
     }
 
-    /// Without `dae-allowed`, accel-ppp accepts requests from any sender that knows the secret.
+    /// Converts the CoA settings. Without `dae-allowed`, accel-ppp accepts requests from any sender that has
+    /// the secret.
     fn dynamic_authorization(&mut self, servers: BTreeSet<IpAddr>) {
         let allowed = self.take("radius", "dae-allowed");
         let Some((listen, secret, setting)) = self.dae_server() else {
@@ -246,7 +247,8 @@ impl Reader<'_> {
             match net(entry) {
                 Some(net) => drop(nets.insert(net)),
                 None if entry.is_empty() => {}
-                // It is not shown: the secret of dae-server stands in such a place.
+                // Do not print the entry: `dae-server` has its secret after a comma too, so this could be a
+                // secret.
                 None => self.draft.warn(
                     allowed.origin.clone(),
                     format!(
@@ -266,7 +268,7 @@ impl Reader<'_> {
     }
 }
 
-/// What is said of all servers, and then what is said of this one.
+/// Sets a server's timers from the global options, and then from its own parameters, which take precedence.
 fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
     table
         .set("timeout", Item::own(TIMEOUT))
@@ -288,7 +290,7 @@ fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
     }
 }
 
-/// Reads an address, or a prefix with or without bits beyond its length.
+/// Parses an address or a prefix, and clears any host bits.
 fn net(text: &str) -> Option<IpNet> {
     let net = text.parse().ok().map(|net: IpNet| net.trunc());
     net.or_else(|| text.parse().ok().map(|address: IpAddr| address.into()))

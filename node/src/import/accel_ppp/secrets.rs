@@ -15,7 +15,7 @@ use crate::import::NOT_UTF8;
 use crate::import::draft::{DraftTable, Item};
 use crate::import::source::{Files, Origin, SourceError, SourceLine};
 
-/// Unless the configuration names another.
+/// The default path of `chap-secrets`.
 const FILE: &str = "/etc/ppp/chap-secrets";
 
 const NO_ADDRESS: &str = "imported without an address or a pool: the field after the password is neither an address nor a known pool; \
@@ -32,7 +32,7 @@ const HASHED: &str = "the users of chap-secrets are left out: their passwords ar
 const BESIDE_RADIUS: &str = "with radius loaded, accel-ppp sent every login to RADIUS and never used chap-secrets. The [[user]]s are imported, \
                              but stay unused unless you set [aaa] local to \"first\" or \"fallback\"";
 
-/// What the lines of users refer to.
+/// The context that is needed to convert a user's line.
 struct Known<'l> {
     pools: BTreeSet<String>,
     /// The rates that have a policy already.
@@ -43,7 +43,7 @@ struct Known<'l> {
 }
 
 impl Reader<'_> {
-    /// `[[user]]`, and a `[[policy]]` for each rate that users have.
+    /// Writes the `[[user]]` sections, and a `[[policy]]` for each distinct rate limit.
     pub(super) fn users(
         &mut self,
         files: &mut Files<'_, '_>,
@@ -146,7 +146,8 @@ impl Reader<'_> {
         self.draft.add(user);
     }
 
-    /// The name of the policy for a user's rate, which is the rate's own text.
+    /// Returns the name of the policy for a user's rate limit, and adds the policy if it is new. The name is
+    /// the rate as written.
     fn policy_for(&mut self, text: &str, origin: &Origin, known: &mut Known<'_>) -> Option<Item> {
         if text.starts_with(['#', '*']) {
             return None;
@@ -194,7 +195,7 @@ fn amount(text: &str, multiplier: f64) -> Option<u64> {
     (bits == 0 || is_rate(bits)).then_some(bits)
 }
 
-/// Blanks separate them; in quotes a backslash takes what follows as it is.
+/// Splits a line into fields at whitespace. Inside quotes, a backslash escapes the next character.
 fn fields(line: &str) -> Vec<String> {
     let mut fields = Vec::new();
     let mut letters = line.chars().peekable();

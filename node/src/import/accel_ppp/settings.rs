@@ -15,7 +15,7 @@ const L2TP_MAX_MTU: u32 = 1420;
 const PPP_MAX_MTU: u32 = 1500;
 /// The defaults of `[l2tp] timeout` and `rtimeout-cap`, which are longer than Holdfast's.
 const L2TP_TIMERS: [(&str, &str); 2] = [("setup_timeout", "60s"), ("retransmit_cap", "16s")];
-/// The most that `[ppp] echo_failures` takes.
+/// The maximum value of `[ppp] echo_failures`.
 const ECHO_FAILURES_MAX: u32 = 100;
 
 const NO_RANGE: &str = "allows no address, so accel-ppp rejected every LAC. The [[lac]] \"any\" has allowed = false; \
@@ -26,7 +26,7 @@ const MPPE_REQUIRED: &str = "requires MPPE, for which Holdfast needs MS-CHAPv2, 
                              allowed = false; add \"ms-chap-v2\" to [ppp] auth, and replace that line with mppe = \"required\"";
 
 impl Reader<'_> {
-    /// `[node]`, `[l2tp]`
+    /// Writes `[node]` and `[l2tp]`.
     pub(super) fn tunnels(&mut self) {
         let bind = self.parse::<Ipv4Addr>("l2tp", "bind", "an IPv4 address");
         let port = self.parse::<u16>("l2tp", "port", "a port");
@@ -61,7 +61,7 @@ impl Reader<'_> {
         self.copy_number(("common", "max-sessions"), ("l2tp", "max_sessions"));
     }
 
-    /// `[ppp]`
+    /// Writes `[ppp]`.
     pub(super) fn ppp(&mut self) {
         self.packet_size();
         self.echoes();
@@ -99,7 +99,7 @@ impl Reader<'_> {
         }
     }
 
-    /// accel-ppp uses the smallest of three limits, two of which have defaults.
+    /// Converts the MTU and MRU. accel-ppp uses the smallest of three limits, two of which have defaults.
     fn packet_size(&mut self) {
         let mut limit = |section, name, default| match self.positive(section, name) {
             Some((size, setting)) => (size, Some(setting.origin)),
@@ -127,7 +127,8 @@ impl Reader<'_> {
         }
     }
 
-    /// With `lcp-echo-timeout` accel-ppp waits for so many seconds of silence before it counts unanswered requests.
+    /// Converts the LCP echo options. With `lcp-echo-timeout`, accel-ppp counts unanswered requests only
+    /// after that many seconds without traffic.
     fn echoes(&mut self) {
         let interval = self.positive("ppp", "lcp-echo-interval");
         let failures = self.positive("ppp", "lcp-echo-failure");
@@ -165,7 +166,7 @@ impl Reader<'_> {
         }
     }
 
-    /// `[[lac]]`
+    /// Writes `[[lac]]`.
     pub(super) fn lac(&mut self) {
         let mut lac = DraftTable::new("lac", None);
         lac.set("name", Item::own("any"));
@@ -202,7 +203,7 @@ impl Reader<'_> {
         self.draft.add(lac);
     }
 
-    /// Where LACs may be; `None` is anywhere.
+    /// Returns the source prefixes from which LACs may connect, or `None` for any address.
     fn client_ranges(&mut self) -> Option<Vec<Item>> {
         let mut items = Vec::new();
         let mut is_disabled = false;
@@ -229,7 +230,8 @@ impl Reader<'_> {
     }
 }
 
-/// A configuration must allow some LAC. This profile has the secret of `closed`, and lets the operator make test calls from the host itself.
+/// Returns a LAC profile for test calls from the host itself, with the secret of the disabled profile
+/// `closed`. A configuration must allow at least one LAC.
 fn loopback_only(closed: &DraftTable) -> DraftTable {
     let mut lac = DraftTable::new("lac", None);
     lac.remark = Some("Only for test calls from this host.".to_owned());

@@ -1,5 +1,5 @@
-//! `[shaper]` and `session-timeout`: which RADIUS attributes carry rate limits, in which unit, and the limits of
-//! subscribers who have none.
+//! Converts `[shaper]` and `session-timeout`: which RADIUS attributes carry rate limits, their unit, and the
+//! default limits.
 
 use super::file::Setting;
 use super::{Reader, leading_number};
@@ -8,9 +8,9 @@ use crate::import::draft::{DraftTable, Item};
 use crate::import::notes::plain;
 use crate::import::source::Origin;
 
-/// accel-ppp counts in kbit/s.
+/// accel-ppp's rates are in kbit/s.
 const KBIT: u64 = 1_000;
-/// Where accel-ppp looks for rates unless `attr` is set.
+/// The attribute from which accel-ppp reads rates unless `attr` is set.
 const FILTER_ID: &str = "Filter-Id";
 const FILTER_ID_TYPE: &str = "11";
 /// Holdfast reads the `rate-limit` lines of this attribute as accel-ppp does, without a setting.
@@ -40,10 +40,10 @@ const UNLIMITED_BY_REPLY: &str = "becomes the [[policy]] \"default\". Unlike in 
 /// Downstream and upstream, in bit/s; 0 is no limit.
 pub(super) type Rates = (u64, u64);
 
-/// What applies to all subscribers.
+/// The rate and timeout settings that apply to all subscribers.
 #[derive(Debug)]
 pub(super) struct Limits {
-    /// `rate-multiplier`
+    /// The value of `rate-multiplier`.
     pub(super) multiplier: f64,
     /// Whether `rate-limit` is set.
     pub(super) has_default_rate: bool,
@@ -51,7 +51,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// A policy with these rates. Each has the session timeout, since a subscriber with a policy does not get the default one.
+    /// Builds a policy with these rates. Every policy repeats the session timeout, because a subscriber with
+    /// a policy does not get the default policy.
     pub(super) fn policy(&self, name: Item, rates: Option<(Rates, &Origin)>) -> DraftTable {
         let mut policy = DraftTable::new("policy", None);
         policy.set("name", name);
@@ -71,7 +72,7 @@ impl Limits {
 }
 
 impl Reader<'_> {
-    /// `[[rate_attribute]]`, `[aaa] default_policy` and `ignore_attributes`.
+    /// Writes `[[rate_attribute]]`, `[aaa] default_policy` and `ignore_attributes`.
     pub(super) fn limits(&mut self) -> Limits {
         let multiplier = self.multiplier();
         match (self.modules.has("radius"), self.modules.has("shaper")) {
@@ -115,7 +116,7 @@ impl Reader<'_> {
         Some((multiplier, setting))
     }
 
-    /// `rate-limit=DOWN/UP` in kbit/s. accel-ppp applies neither suffixes nor the multiplier to it.
+    /// Reads `rate-limit=DOWN/UP`, in kbit/s. accel-ppp applies neither suffixes nor the multiplier to it.
     fn default_rates(&mut self) -> Option<(Rates, Origin)> {
         let setting = self.take("shaper", "rate-limit")?;
         let origin = setting.origin.clone();
@@ -178,7 +179,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The bit/s that a plain number stands for.
+    /// Returns the unit of a rate without a suffix, in bit/s.
     fn unit(&mut self, (multiplier, setting): &(f64, Setting)) -> Item {
         let unit = (multiplier * KBIT as f64).round() as i64;
         let why = format!(
@@ -225,7 +226,7 @@ fn vendor_number(text: &str) -> Option<u32> {
     known.map(|(_, number)| *number).or_else(|| text.parse().ok())
 }
 
-/// A rate as the configuration writes it.
+/// Formats a rate for the configuration file with the largest exact unit, such as `10M`.
 pub(super) fn shortest(bits: u64) -> String {
     let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
     let unit = units.into_iter().find(|(unit, _)| bits.is_multiple_of(*unit));

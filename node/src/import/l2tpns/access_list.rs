@@ -16,7 +16,7 @@ const PERMITS_LESS: &str = "is missing from the [[filter]], which now permits le
 const DENIES_MORE: &str = "now denies more traffic, because a filter rule cannot express these TCP flags \
                            or this wildcard mask; check the [[filter]]";
 
-/// l2tpns accepts any beginning of these, and tries them in this order.
+/// l2tpns accepts any prefix of these keywords, and tries them in this order.
 const KEYWORDS: [&str; 12] = [
     "ip",
     "udp",
@@ -32,26 +32,26 @@ const KEYWORDS: [&str; 12] = [
     "fragments",
 ];
 
-/// A part of a rule in our syntax.
+/// A part of a rule in Holdfast's filter syntax.
 #[derive(Debug, PartialEq, Eq)]
 struct Match {
     text: String,
-    /// With `false` it matches more packets than the original.
+    /// If `false`, the text matches more packets than the original rule.
     is_exact: bool,
 }
 
-/// One list with the rules that could be read.
+/// One access list, with the rules that could be converted.
 #[derive(Debug)]
 pub struct AccessList {
     name: String,
     is_extended: bool,
     origin: Origin,
-    /// Action, protocol, and the rest from `from` on.
+    /// The rules in Holdfast's syntax, with the placeholder `DIRECTION` after the action.
     rules: Vec<(String, Origin)>,
 }
 
 impl AccessList {
-    /// An empty one.
+    /// Creates an empty list.
     pub fn new(name: &str, is_extended: bool, origin: Origin) -> Self {
         Self {
             name: name.to_owned(),
@@ -61,7 +61,7 @@ impl AccessList {
         }
     }
 
-    /// Adds a rule, or lists it.
+    /// Converts and adds a rule. Adds a warning if the rule cannot be converted exactly.
     pub fn rule(&mut self, action: &str, words: &[&str], origin: Origin, draft: &mut Draft) {
         let keyword = |word: &str| KEYWORDS.into_iter().find(|keyword| keyword.starts_with(word));
         let words: Vec<&str> = words.iter().map(|word| keyword(word).unwrap_or(word)).collect();
@@ -82,7 +82,7 @@ impl AccessList {
         self.rules.push((format!("{action} DIRECTION {text}"), origin));
     }
 
-    /// Adds both filters.
+    /// Adds the filters `NAME.in` and `NAME.out` to the draft.
     pub fn carry_over(self, draft: &mut Draft) {
         for (direction, other) in [("in", "out"), ("out", "in")] {
             let rules = self
@@ -103,7 +103,7 @@ impl AccessList {
     }
 }
 
-/// `SOURCE [DESTINATION]`
+/// Converts a rule of a standard list: `SOURCE [DESTINATION]`.
 fn standard(words: &[&str]) -> Option<Match> {
     let (source, rest) = end(words)?;
     let (destination, rest) = end(if rest.is_empty() { &["any"] } else { rest })?;
@@ -113,7 +113,7 @@ fn standard(words: &[&str]) -> Option<Match> {
     })
 }
 
-/// `PROTOCOL SOURCE [PORTS] DESTINATION [PORTS] [FLAGS]`
+/// Converts a rule of an extended list: `PROTOCOL SOURCE [PORTS] DESTINATION [PORTS] [FLAGS]`.
 fn extended(words: &[&str]) -> Option<Match> {
     let (protocol, rest) = words.split_first()?;
     if !["ip", "tcp", "udp"].contains(protocol) {
@@ -139,7 +139,8 @@ fn extended(words: &[&str]) -> Option<Match> {
     })
 }
 
-/// `any`, `host ADDRESS` or `ADDRESS WILDCARD`. A wildcard with gaps becomes the prefix around all that it matches.
+/// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD`. A non-contiguous wildcard becomes the smallest prefix
+/// that covers it.
 fn end<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
     let (text, is_exact, rest) = match words {
         ["any", rest @ ..] => ("any".to_owned(), true, rest),
@@ -154,7 +155,7 @@ fn end<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
     Some((Match { text, is_exact }, rest))
 }
 
-/// With a blank in front, if there are any.
+/// Parses an optional port condition. Returns the port ranges with a leading space, or an empty string.
 fn ports<'w>(words: &'w [&'w str]) -> Option<(String, &'w [&'w str])> {
     let number = |text: &str| text.parse::<u16>().ok();
     let (ports, rest) = match words {

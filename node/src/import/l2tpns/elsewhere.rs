@@ -10,10 +10,10 @@ const PPPOE: &str = "Holdfast serves only L2TP; keep l2tpns, or another server, 
 const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosity";
 const SNOOP: &str = "Holdfast does not copy subscribers' packets, so interception (Cisco-AVPair intercept=, nsctl snoop) stops";
 
-/// Names, and the note on them.
+/// Names of variables or plugins, and the note for them.
 type Row = (&'static [&'static str], &'static str);
 
-/// Variables whose loss subscribers or billing can notice, unless they are switched off.
+/// Unsupported variables whose absence subscribers or billing can notice, unless they were switched off.
 const CHANGES: &[Row] = &[
     (
         &["accounting_dir", "account_all_origin"],
@@ -52,7 +52,7 @@ const CHANGES: &[Row] = &[
     ),
 ];
 
-/// Variables that the service does not depend on.
+/// Unsupported variables that do not affect the service.
 const UNUSED: &[Row] = &[
     (
         &["cli_bind_address"],
@@ -128,7 +128,7 @@ const UNUSED: &[Row] = &[
     (&["udp_port"], "set the port in [node] listen"),
 ];
 
-/// Plugins whose loss subscribers or billing can notice.
+/// Unsupported plugins whose absence subscribers or billing can notice.
 const CHANGED_PLUGINS: &[Row] = &[
     (&["autosnoop", "snoopctl"], SNOOP),
     (
@@ -161,7 +161,7 @@ const UNUSED_PLUGINS: &[Row] = &[
     ),
 ];
 
-/// Writes the note on a variable that no other part of the import has taken.
+/// Adds the note for a variable that no other part of the import has converted.
 pub(super) fn variable(name: &str, variable: Variable, draft: &mut Draft) {
     let is_off = ["", "0", "no", "false"]
         .iter()

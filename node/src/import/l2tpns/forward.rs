@@ -1,5 +1,5 @@
-//! Tunnel switching: `setforward`, and the tunnel attributes of RADIUS replies. l2tpns follows both unless
-//! `disable_lac_func` is set.
+//! Converts l2tpns's tunnel switching: `setforward`, and the tunnel attributes of RADIUS replies. l2tpns
+//! applies both unless `disable_lac_func` is set.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -44,7 +44,7 @@ impl Forward {
         forward
     }
 
-    /// The `[[forward]]`; `number` makes its name unique.
+    /// Builds the `[[forward]]` table. `number` makes its name unique.
     pub fn table(self, number: usize, source: Option<&(Ipv4Addr, Origin)>) -> DraftTable {
         let item = |text: String| Item::new(text, self.origin.clone());
         let mut table = DraftTable::new("forward", Some(self.origin.clone()));

@@ -17,7 +17,7 @@ const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from this prefix:
                                [login] link_pool = \"default\"";
 
 impl Variables<'_> {
-    /// `[login]`, `[ppp] address_conflict`
+    /// Writes `[login]` and `[ppp] address_conflict`.
     pub(super) fn login(&mut self) {
         let allows = self.yes("allow_duplicate_users");
         let guests = self.take("guest_account");
@@ -54,7 +54,7 @@ impl Variables<'_> {
         }
     }
 
-    /// `[[forward]]`, `[aaa] forward`
+    /// Writes `[[forward]]` and `[aaa] forward`.
     pub(super) fn switching(&mut self, forwards: Vec<Forward>) {
         let source = self.address("bind_address_remotelns");
         if let Some((true, origin)) = self.yes("disable_lac_func") {
@@ -81,7 +81,7 @@ impl Variables<'_> {
         }
     }
 
-    /// The `[[policy]]` for `throttle=yes`.
+    /// Writes the `[[policy]]` for `throttle=yes`.
     pub(super) fn throttle(&mut self, has_plugin: bool) {
         let (speed, origin) = match self.number("throttle_speed") {
             Some((speed, origin)) => (speed, Some(origin)),

@@ -1,8 +1,8 @@
 //! Imports l2tpns's `startup-config`, and the `ip_pool` and `users` files next to it.
 //!
-//! `startup-config` is a list of commands for l2tpns's CLI. `settings` and `login` convert the variables to Holdfast's
-//! keys, `forward` converts tunnel switching, and `access_list` the filters. `elsewhere` has the notes on everything
-//! else.
+//! `startup-config` is a list of commands for l2tpns's CLI. `settings` and `login` convert the variables to
+//! Holdfast's keys, `forward` converts tunnel switching, and `access_list` the filters. `unsupported` has the
+//! notes on everything else.
 
 mod access_list;
 mod elsewhere;
@@ -19,11 +19,11 @@ use super::source::{Files, Origin, SourceError, SourceLine};
 use access_list::AccessList;
 use forward::Forward;
 
-/// Where l2tpns has its other files.
+/// The paths of l2tpns's other files.
 const POOL_FILE: &str = "/etc/l2tpns/ip_pool";
 const USERS_FILE: &str = "/etc/l2tpns/users";
 
-/// What a variable was set to.
+/// The value of an l2tpns variable, with its source line.
 #[derive(Clone, Debug)]
 struct Variable {
     value: String,
@@ -31,7 +31,7 @@ struct Variable {
     is_latin1: bool,
 }
 
-/// The file's commands, sorted.
+/// The file's commands, grouped by kind.
 #[derive(Debug, Default)]
 struct Commands {
     variables: BTreeMap<String, Variable>,
@@ -44,18 +44,18 @@ struct Commands {
     bgp: Bgp,
 }
 
-/// What l2tpns's own BGP was told.
+/// The settings of l2tpns's built-in BGP speaker.
 #[derive(Debug, Default)]
 struct Bgp {
     local_as: Option<String>,
-    /// Routers with their systems.
+    /// The neighbours, each with its AS number if one is set.
     neighbours: BTreeMap<String, Option<String>>,
 }
 
-/// Fills the draft.
+/// Converts the l2tpns configuration into `draft`.
 ///
 /// # Errors
-/// The file is none of l2tpns.
+/// The file is not an l2tpns configuration.
 pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceError> {
     let lines = files.take_first();
     let mut commands = Commands::default();
@@ -92,14 +92,14 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     Ok(())
 }
 
-/// The entries of a list such as `bind_multi_address`, with commas, blanks or both between them.
+/// Splits a list such as `bind_multi_address`, whose entries are separated by commas, whitespace or both.
 fn listed(addresses: &str) -> impl Iterator<Item = &str> {
     addresses
         .split([',', ' ', '\t'])
         .filter(|address| !address.is_empty())
 }
 
-/// Takes one command; whether l2tpns knows it.
+/// Processes one line. Returns whether it is a known l2tpns command.
 fn command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
     let origin = |what: &str| line.origin(what);
     match words {
@@ -180,7 +180,7 @@ impl Commands {
         elsewhere::plugin(name, origin, draft);
     }
 
-    /// A later command for the same mask replaces the earlier one.
+    /// Adds a `setforward` command. A later command for the same mask replaces the earlier one.
     fn forward(&mut self, line: &SourceLine, words: &[&str], draft: &mut Draft) {
         let Some(new) = Forward::read(line, words, draft) else {
             return;
@@ -198,7 +198,7 @@ impl Commands {
     }
 }
 
-/// Who may use l2tpns's command line.
+/// Adds a note for each account of l2tpns's CLI. These accounts are not converted.
 fn accounts(lines: &[SourceLine], draft: &mut Draft) {
     let used = lines
         .iter()
@@ -214,7 +214,8 @@ fn accounts(lines: &[SourceLine], draft: &mut Draft) {
 }
 
 impl Bgp {
-    /// Our section with what theirs says, as a comment: it needs BIRD beside the node.
+    /// Returns an `[anycast]` section with these BGP settings. It is written as a comment, because it needs
+    /// BIRD on the same host.
     fn suggestion(self) -> Option<String> {
         let local_as = self.local_as?;
         let number = |text: &str| text.parse::<u32>().ok();

@@ -11,10 +11,10 @@ use crate::import::addresses::Range;
 use crate::import::draft::Draft;
 use crate::import::source::SourceLine;
 
-/// The addresses that this server hands out.
+/// Returns the address ranges that this l2tpns server assigns.
 pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draft: &mut Draft) -> Vec<Range> {
     let value = |name: &str| variables.get(name).map(|variable| variable.value.as_str());
-    // Of several addresses the first one is the server's own.
+    // If the server has several addresses, the first one identifies it.
     let own = match value("bind_multi_address") {
         Some(several) => listed(several).next(),
         None => value("bind_address"),
@@ -47,7 +47,7 @@ pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draf
     ranges
 }
 
-/// Reads a prefix, all of which is meant whatever address stands in it.
+/// Parses a prefix as the range of its whole network, ignoring any host bits.
 fn whole(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let net: Ipv4Net = text.parse().ok()?;
     Some((net.network(), net.broadcast()))

@@ -11,15 +11,15 @@ use crate::import::draft::{Draft, DraftTable, Item};
 use crate::import::source::Origin;
 use crate::import::{NOT_UTF8, UNSIGNED_REPLIES, dae};
 
-/// Unless set (seconds).
+/// l2tpns's defaults, in seconds.
 const ECHO_INTERVAL: u64 = 10;
 const ECHO_TIMEOUT: u64 = 240;
-/// Unless set, in Debian's package; the older sources have 1645.
+/// The default in Debian's package. Older l2tpns sources use 1645.
 const RADIUS_PORT: u16 = 1812;
 const DAE_PORT: u16 = 3799;
 const L2TP_PORT: u16 = 1701;
 
-/// The most that `[ppp] echo_failures` takes.
+/// The maximum value of `[ppp] echo_failures`.
 const ECHO_FAILURES_MAX: u64 = 100;
 
 const REPLIES: &str = "Holdfast applies attributes that l2tpns ignored: the rate limits, ACLs, policy names and pools of many vendors, Framed-Pool, \
@@ -32,13 +32,14 @@ const MULTILINK: &str = "Holdfast does not support Multilink PPP, which l2tpns o
 const HOST_NAME: &str = "is not set, so l2tpns sent the system host name to LACs. If a LAC checks that \
                          name, set [node] host_name to it";
 
-/// The variables that no topic has taken yet.
+/// The variables that have not been converted yet.
 pub(super) struct Variables<'d> {
     left: BTreeMap<String, Variable>,
     pub(super) draft: &'d mut Draft,
 }
 
-/// Fills the draft. `ranges` are those of the pool file, or why there is none; `throttles` is whether `autothrottle` is loaded.
+/// Converts the variables into `draft`. `ranges` holds the ranges of the pool file, or the error from reading
+/// it. `throttles` is true if `autothrottle` is loaded.
 pub(super) fn carry_over(
     variables: BTreeMap<String, Variable>,
     ranges: Result<Vec<Range>, String>,
@@ -70,7 +71,7 @@ impl Variables<'_> {
         self.left.remove(name)
     }
 
-    /// One that may be misspelt, which is listed.
+    /// Takes a variable and parses its value. Adds a warning if the value is invalid.
     fn read<T>(&mut self, name: &str, read: impl Fn(&str) -> Option<T>, kind: &str) -> Option<(T, Origin)> {
         let variable = self.take(name)?;
         match read(&variable.value) {
@@ -83,7 +84,7 @@ impl Variables<'_> {
         }
     }
 
-    /// An address; 0.0.0.0 stands for none.
+    /// Takes an IPv4 address. 0.0.0.0 means not set.
     pub(super) fn address(&mut self, name: &str) -> Option<(Ipv4Addr, Origin)> {
         let (address, origin) = self.read(name, |text| text.parse::<Ipv4Addr>().ok(), "an IPv4 address")?;
         if address.is_unspecified() {
@@ -97,7 +98,7 @@ impl Variables<'_> {
         self.read(name, |text| text.parse().ok(), "a number")
     }
 
-    /// As l2tpns reads one: whatever is not yes is no.
+    /// Takes a boolean. As in l2tpns, every value other than `yes`, `true` and `1` is false.
     pub(super) fn yes(&mut self, name: &str) -> Option<(bool, Origin)> {
         let variable = self.take(name)?;
         let yes = ["yes", "true", "1"]
@@ -118,7 +119,7 @@ impl Variables<'_> {
         Some(Item::new(value, origin))
     }
 
-    /// `[node]`, `[tun]`, `[l2tp]`; the addresses at which LACs reach l2tpns.
+    /// Writes `[node]`, `[tun]` and `[l2tp]`. Returns the addresses on which l2tpns listens for LACs.
     fn node(&mut self) -> Vec<(Ipv4Addr, Origin)> {
         self.host_name();
         let listen = self.listen();
@@ -186,7 +187,7 @@ impl Variables<'_> {
         listen
     }
 
-    /// `[ppp]`
+    /// Writes `[ppp]`.
     fn ppp(&mut self) {
         self.authentication();
         self.echoes();
@@ -237,7 +238,8 @@ impl Variables<'_> {
         self.draft.section("ppp").list("auth", items);
     }
 
-    /// l2tpns counts seconds of silence, Holdfast unanswered Echo-Requests.
+    /// Converts the LCP echo settings. l2tpns has a timeout in seconds, whereas Holdfast counts unanswered
+    /// Echo-Requests.
     fn echoes(&mut self) {
         let mut read = |name, default| match self.number(name) {
             Some((seconds, origin)) => (seconds, Some(origin)),
@@ -245,7 +247,7 @@ impl Variables<'_> {
         };
         let (interval, interval_origin) = read("echo_timeout", ECHO_INTERVAL);
         let (timeout, timeout_origin) = read("idle_echo_timeout", ECHO_TIMEOUT);
-        // A long timeout is kept by asking less often.
+        // The failure count has a maximum, so a long timeout needs a longer interval.
         let interval = interval.max(timeout.div_ceil(ECHO_FAILURES_MAX)).max(1);
         let failures = i64::try_from(timeout.div_ceil(interval).max(1)).unwrap_or(i64::MAX);
         let ppp = self.draft.section("ppp");
@@ -266,7 +268,7 @@ impl Variables<'_> {
         );
     }
 
-    /// `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]`, `[[coa_client]]`
+    /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
     fn radius(&mut self, listen: &[(Ipv4Addr, Origin)]) {
         let secret = self.secret("radius_secret");
         let accounting = self.yes("radius_accounting").is_some_and(|(yes, _)| yes);
@@ -303,7 +305,8 @@ impl Variables<'_> {
         }
     }
 
-    /// The port of each server as far as it is said; the second one's is the first one's unless it has its own.
+    /// Returns the configured ports of the primary and secondary server. The secondary port defaults to the
+    /// primary port.
     fn radius_ports(&mut self, is_asked: [bool; 2]) -> [Option<(u16, Origin)>; 2] {
         let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port < u16::MAX);
         let ports = ["primary_radius_port", "secondary_radius_port"];
@@ -321,14 +324,15 @@ impl Variables<'_> {
                 );
             }
         }
-        // 0 is what l2tpns takes for not set.
+        // In l2tpns, 0 means not set.
         let is_set = |port: &(u16, Origin)| port.0 > 0;
         let first = first.filter(is_set);
         let second = second.filter(is_set).or_else(|| first.clone());
         [first, second]
     }
 
-    /// l2tpns always listens, and accepts requests from any sender that knows the RADIUS secret.
+    /// Converts the CoA settings. l2tpns always listens, and accepts requests from any sender that has the
+    /// RADIUS secret.
     fn dynamic_authorization(&mut self, secret: &Item) {
         let port = self.read("radius_dae_port", |text| text.parse::<u16>().ok(), "a port");
         let at = |port: u16| format!("0.0.0.0:{port}");
@@ -346,7 +350,8 @@ impl Variables<'_> {
         secret: Option<&Item>,
         accounting: bool,
     ) {
-        // A server without a secret is one that was never asked: the user has to know.
+        // Without a secret, l2tpns never used the server. The empty secret fails validation, which alerts the
+        // user.
         let secret = secret.cloned().unwrap_or_else(|| Item::own(""));
         let address = Item::new(address.to_string(), origin);
         let mut server = DraftTable::new("radius", None);
@@ -359,7 +364,7 @@ impl Variables<'_> {
                 "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
             ),
         }
-        // The port after that for authentication, and none unless accounting is switched on.
+        // The accounting port is the authentication port plus 1. Port 0 disables accounting.
         let acct_port = if accounting { auth_port + 1 } else { 0 };
         server.set("acct_port", Item::own(i64::from(acct_port)));
         server
@@ -368,7 +373,7 @@ impl Variables<'_> {
         self.draft.add(server);
     }
 
-    /// `[[pool]]`
+    /// Writes `[[pool]]`.
     fn pool(&mut self, ranges: Result<Vec<Range>, String>, listen: &[(Ipv4Addr, Origin)]) {
         let mut pool = DraftTable::new("pool", None);
         pool.set("name", Item::own("default"));
@@ -400,7 +405,7 @@ impl Variables<'_> {
         self.draft.add(pool);
     }
 
-    /// `[[lac]]`
+    /// Writes `[[lac]]`.
     fn lac(&mut self) {
         let mut lac = DraftTable::new("lac", None);
         lac.set("name", Item::own("any"));

@@ -12,7 +12,7 @@ pub fn words(line: &str) -> Vec<String> {
                 words.extend(word.take());
             }
             None if c == '"' || c == '\'' => {
-                // It begins a word of its own, whatever stands before it.
+                // A quote starts a new word, even without whitespace before it.
                 words.extend(word.take());
                 quote = Some(c);
                 word = Some(String::new());
@@ -43,7 +43,7 @@ mod tests {
             ("set x \"it's\"", &["set", "x", "it's"]),
             ("set x ''", &["set", "x", ""]),
             ("set x ab\"c d\"e", &["set", "x", "ab", "c d", "e"]),
-            // Their own users found out the same way.
+            // Surprising, but l2tpns does the same: `#` starts a comment inside quotes.
             ("set x \"a#b\"", &["set", "x", "a"]),
             ("! a comment", &[]),
             ("#", &[]),

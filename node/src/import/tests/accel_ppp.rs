@@ -10,7 +10,7 @@ const RANGE: &str = "[client-ip-range]\n192.0.2.5/24\n";
 const POOL: &str = "[ip-pool]\n10.0.0.0/24\n";
 const MODULES: &str = "l2tp auth_pap radius ippool";
 
-/// `rest` continues the `[radius]` section.
+/// Imports a configuration with these modules and users. `rest` continues the `[radius]` section.
 fn of(modules: &str, rest: &str, users: &str) -> Imported {
     let modules = modules.replace(' ', "\n");
     let text = format!("[modules]\n{modules}\n[radius]\nserver=10.1.0.1,x\n{rest}");

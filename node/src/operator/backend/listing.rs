@@ -26,7 +26,8 @@ pub(super) fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> 
         .collect()
 }
 
-/// The sessions of one user, or of all. It searches the directory, so that the table's thread does not look at every session.
+/// Returns the sessions of one user, or of all users. Searches the directory, so that the table's thread does
+/// not have to scan every session.
 pub(in crate::operator) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
     let users = shared.engine.subscribers.users.load_full();
     shared.directory.select(usize::MAX, |_, facts| {
@@ -39,7 +40,7 @@ pub(in crate::operator) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<T
     })
 }
 
-/// The first `limit` sessions behind `after`, in the order of their IDs.
+/// Returns the first `limit` sessions whose IDs follow `after`, sorted by ID.
 pub(in crate::operator) fn page_of(mut all: Vec<There>, after: Option<Target>, limit: usize) -> Vec<There> {
     all.retain(|((tunnel, session), _)| Some(Target::Session(*tunnel, *session)) > after);
     all.sort_unstable_by_key(|(ids, _)| *ids);
@@ -87,7 +88,7 @@ pub(super) fn tunnel_info(
         host_name: names::text(&row.host_name),
         vendor_name: names::text(&row.vendor_name),
         state: tunnel_state(row.state()).into(),
-        // Not a matter of the row.
+        // These are not in the row, so the caller fills them in.
         owner: NodeId::NONE,
         ipsec: None,
         sessions: sessions as u32,

@@ -51,7 +51,7 @@ pub(in crate::operator) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<
     (pools, outside, prefixes.status(now))
 }
 
-/// Shows among the limits how far each is used.
+/// Updates the current usage of each limit in the metrics.
 pub(in crate::operator) fn note_current(shared: &Shared) {
     shared.engine.publish_limits();
     let (metrics, directory) = (&shared.metrics, &shared.directory);
@@ -87,7 +87,7 @@ pub(in crate::operator) fn note_current(shared: &Shared) {
     }
 }
 
-/// Who is in which state.
+/// The numbers of tunnels and sessions in each state.
 pub(super) struct Census {
     pub(super) tunnels: BTreeMap<&'static str, u64>,
     pub(super) sessions: BTreeMap<&'static str, u64>,

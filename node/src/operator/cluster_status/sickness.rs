@@ -35,7 +35,8 @@ pub(super) fn of_node(node: &NodeStatus, health: Health) -> Option<String> {
     ))
 }
 
-/// The timeout that members need has a margin, so this warning comes before calls fail.
+/// Returns a warning if the failure timeout is too short for the round-trip times. The required timeout
+/// includes a margin, so the warning appears before calls fail.
 pub(super) fn of_timers(timing: &Timing, table_version: u32) -> Option<String> {
     let remedy = match () {
         () if timing.needed_timeout <= timing.timers.timeout() => return None,

@@ -1,7 +1,8 @@
 //! The countdown to the automatic finalization, without I/O or clocks.
 //!
-//! Each member counts the time in which it sees all members run the new release, and the upgrade is due when the last
-//! member has counted its own `auto_finalize`. Whatever is in doubt therefore delays the finalization.
+//! Each member counts the time during which all members run the new release. The finalization is due when
+//! every member's count has reached its own `auto_finalize`. Any uncertainty therefore delays the
+//! finalization.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,10 +11,11 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use serde::{Deserialize, Serialize};
 
-/// The most time that one survey adds. In a longer gap this process was frozen, and has not seen the other members.
+/// The maximum time that one survey adds. A longer gap means that this process was frozen and could not
+/// observe the other members.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// What a member answers when it is asked whether the upgrade can be finalized.
+/// A member's reply to the query whether the upgrade can be finalized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The newest table version that the member supports.
@@ -40,7 +42,7 @@ pub enum Obstacle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Due {
     In(Duration),
-    /// This member has switched it off.
+    /// This member has disabled automatic finalization.
     Never(NodeId),
 }
 
@@ -68,7 +70,7 @@ pub fn evaluate(answers: impl IntoIterator<Item = (NodeId, Result<Report, Obstac
     }
 }
 
-/// One member's count.
+/// One member's countdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Countdown {
     /// The value of `auto_finalize` under which the time was counted.
@@ -80,7 +82,8 @@ pub struct Countdown {
 }
 
 impl Countdown {
-    /// Takes the result of a survey. `now` is a monotonic time, and `delay` the present value of `auto_finalize`.
+    /// Processes the result of a survey. `now` is a monotonic time, and `delay` the current value of
+    /// `auto_finalize`.
     pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: Survey) {
         if delay != self.delay || matches!(survey, Err(Obstacle::OlderRelease(_))) {
             *self = Self {
@@ -97,7 +100,8 @@ impl Countdown {
         self.running_since = runs.then_some(now);
     }
 
-    /// A changed `delay` counts from the start. Otherwise removing the key, which a rollback requires, could finalize at once.
+    /// Returns the remaining time. A changed `delay` restarts the countdown. Otherwise removing the key,
+    /// which a rollback requires, could finalize immediately.
     pub fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
         let counted = if delay == self.delay {
             self.counted
@@ -107,7 +111,8 @@ impl Countdown {
         Some(delay?.saturating_sub(counted))
     }
 
-    /// Whether a restart from the `stored` count would gain any time, or lose more than a few seconds.
+    /// Returns whether `stored` must be rewritten: restarting from it would shorten the countdown, or
+    /// lengthen it by more than a few seconds.
     pub fn has_outdated(&self, stored: &Self) -> bool {
         self.delay != stored.delay
             || self

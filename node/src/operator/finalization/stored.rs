@@ -1,6 +1,8 @@
-//! The file `finalization` in the data directory. It exists only while a finalization is pending.
+//! Persists the finalization countdown in the file `finalization` in the data directory. The file exists only
+//! while a finalization is pending.
 //!
-//! The state cannot be in the session table, which must stay as the previous release writes it. That release ignores the file.
+//! The state cannot be in the session table, which must keep the previous release's format. That release
+//! ignores the file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -50,7 +52,7 @@ impl Stored {
         }
     }
 
-    /// A file that remains does no harm, because the next upgrade has another target version.
+    /// Removes the file. A failure is harmless, because the next upgrade has another target version.
     pub fn remove(directory: &Path) {
         let _ = fs::remove_file(directory.join(FILE));
     }

@@ -1,5 +1,5 @@
-//! Gives a node its share of the groups without a command: when a new cluster starts, and when it is
-//! healthy again after it lost its groups by stalling, hanging or being unfit.
+//! Automatic failback: a node takes its share of the tunnel groups when a new cluster starts, and when it is
+//! healthy again after losing its groups by stalling, hanging or being unfit.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::operator::cluster_orders::{move_first_share, move_groups};
 
 const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 
-/// To be spawned; ends with its task.
+/// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
 pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
     let Some(members) = &shared.members else { return };
     // An automatic member asks for its share in any case, and a joining one waits for the operator.

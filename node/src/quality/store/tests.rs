@@ -22,7 +22,8 @@ fn key(user: u64) -> Key {
     Key::of_line(format!("user{user}").as_bytes(), b"line")
 }
 
-/// Records the bins with these numbers. Each user's latency is the user's number, and the loss is the bin's.
+/// Records the bins with these numbers. The latency equals the user's number, and the loss equals the bin's
+/// number.
 fn record(store: &Store, users: u64, bins: std::ops::Range<u64>) {
     for number in bins {
         store.memory().rotate(HOUR + number * 100);
@@ -76,7 +77,7 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
         (read(&store, 7, Width::Fine), read(&store, 7, Width::Hour)),
         (fine(7, 30..40), hourly)
     );
-    // As after the clock has been set back.
+    // Record an earlier bin, as happens when the clock is set back.
     record(&store, 60, 29..30);
     merge_all(&store);
     assert_eq!(read(&store, 7, Width::Fine), fine(7, 29..40));
@@ -160,7 +161,7 @@ fn a_copy_arrives_whole_although_chunks_are_lost_and_lacks_forgotten_users() {
     );
 }
 
-/// The figures in `docs/line-quality.md`.
+/// Verifies the sizes stated in `docs/line-quality.md`.
 #[test]
 fn a_busy_line_takes_631_bytes_per_hour_and_38_when_the_fine_bins_have_expired() {
     let folder = tempfile::tempdir().unwrap();

@@ -15,17 +15,17 @@ pub const PEER: &str = "the peer, or the [[pseudowire]] section";
 pub const RATE_LIMIT: &str = "the rate limit";
 pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the rate limit in the account.";
 
-/// What a reason means for a subscriber.
+/// The explanation of a drop reason for support staff.
 #[derive(Debug)]
 pub struct Meaning {
-    /// Continues "3 packets dropped".
+    /// The text that follows "3 packets dropped".
     pub text: &'static str,
-    /// Where to look; empty if such drops are normal.
+    /// The location of the fault. Empty if such drops are normal.
     pub fault: &'static str,
     pub remedy: &'static str,
 }
 
-/// The reason of a count, if this program knows it.
+/// Parses the drop reason of a counter. Returns `None` if it is unknown to this release.
 pub fn reason(count: &DropCount) -> Option<DropReason> {
     DropReason::ALL
         .iter()
@@ -160,7 +160,8 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
     Meaning { text, fault, remedy }
 }
 
-/// Such as `3 packets dropped by a filter (filter), most recently within the last minute`.
+/// Formats a drop counter, such as `3 packets dropped by a filter (filter), most recently within the last
+/// minute`.
 pub fn text(count: &DropCount) -> String {
     let when = match count.last_seconds_ago {
         None => String::new(),

@@ -9,19 +9,19 @@ use crate::service::human::bit_rate;
 
 /// Older drops are listed, but do not explain a current complaint.
 const CURRENT_S: u64 = 600;
-/// Traffic of at least this share of the rate limit is at the limit, in percent.
+/// A session has reached its rate limit if its traffic is at least this percentage of the limit.
 const AT_LIMIT_PERCENT: u64 = 90;
 /// The name under which a node reports the rules that RADIUS sent.
 const RADIUS_RULES: &str = "nas-filter-rule";
 
-/// One thing that support staff should know.
+/// One result of the diagnosis, for support staff.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// A sentence.
+    /// The observation, as a full sentence.
     pub text: String,
-    /// Where to look; empty if this alone is not a fault.
+    /// The location of the fault. Empty if the finding is not a fault.
     pub fault: String,
-    /// What to do; may be empty.
+    /// The recommended action. May be empty.
     pub remedy: String,
 }
 
@@ -34,13 +34,13 @@ impl Finding {
         }
     }
 
-    /// Something that is not a fault, but rules out "nothing is wrong".
+    /// Creates a finding that is not a fault, but prevents the summary "nothing is wrong".
     pub fn caveat(text: String) -> Self {
         Self::fault(text, "", "")
     }
 }
 
-/// The findings for the session of an Ethernet pseudowire.
+/// Returns the findings for the session of an Ethernet pseudowire.
 pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = of_tunnels(session, &diagnosis);
@@ -50,7 +50,7 @@ pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
     findings
 }
 
-/// The findings for a session that is online, the most serious first.
+/// Returns the findings for an online session, the most serious first.
 pub fn of(session: &SessionInfo) -> Vec<Finding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = of_tunnels(session, &diagnosis);
@@ -94,7 +94,8 @@ fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
     )
 }
 
-/// Nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge control messages.
+/// Reports nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge
+/// control messages.
 pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let first = match session.kind() {
         ReportedKind::Terminated | ReportedKind::Switched => {
@@ -312,7 +313,8 @@ fn dropped(count: &DropCount) -> Finding {
     }
 }
 
-/// A site has its own DNS servers, and a switched session gets them from the next LNS.
+/// Reports a subscriber that got no DNS server. Sites have their own DNS servers, and switched sessions get
+/// them from the next LNS, so both are exempt.
 fn without_dns(session: &SessionInfo) -> Option<Finding> {
     let expects_dns = match session.kind() {
         ReportedKind::Terminated => session.diagnosis.is_some(),
@@ -329,7 +331,8 @@ fn without_dns(session: &SessionInfo) -> Option<Finding> {
     })
 }
 
-/// What a call that is not online yet is waiting for, and where to look if it stays there.
+/// Returns the description of a call setup phase, and the likely location of the fault if a call is stuck in
+/// it.
 pub fn phase(key: &str) -> (&'static str, &'static str) {
     match key {
         "wait_connect" => (

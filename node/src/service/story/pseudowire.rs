@@ -1,4 +1,4 @@
-//! What `why` says about an Ethernet pseudowire.
+//! The summary of `holdfast why` for an Ethernet pseudowire.
 
 use super::drops::PEER;
 use super::findings::{self, Finding};

@@ -8,7 +8,7 @@ use crate::service::human;
 
 const LINE: &str = "the line, or the subscriber's router";
 
-/// The periods of loss and of high latency. One that is over is not a fault.
+/// Reports the periods of loss and of high latency. A period that has ended is not a fault.
 pub fn findings(line: &LineQuality, clock: Clock) -> Vec<Finding> {
     let loss = line.loss.iter().map(|trouble| {
         let loss = human::percent(trouble.measured.loss_percent().unwrap_or_default());
@@ -44,7 +44,7 @@ pub fn findings(line: &LineQuality, clock: Clock) -> Vec<Finding> {
     findings
 }
 
-/// The figures of the last minutes, such as `0 % loss, latency 12 ms (10 ms to 31 ms)`.
+/// Formats the measurements of the last minutes, such as `0 % loss, latency 12 ms (10 ms to 31 ms)`.
 pub fn recent(recent: &Measurement) -> Option<String> {
     if recent.echoes == Some(EchoQuirk::Ignored) {
         return Some("loss and latency are unknown, because the CPE does not answer LCP echoes".to_owned());

@@ -1,10 +1,10 @@
-//! Decides from the routes and the routers' states whether the LACs and the core are reachable. This module does no
-//! I/O.
+//! Decides from the routes and the routers' states whether the LACs and the core are reachable. This module
+//! does no I/O.
 //!
-//! The routers' states take precedence: a route through a router that is down does not count, and the default route
-//! proves nothing while any router is down. If the operator has assigned the routers to sides
-//! (`[anycast] lac_neighbours`, `core_neighbours`), a side is reachable while one of its routers is up and the kernel
-//! has a route.
+//! The routers' states take precedence: a route through a router that is down is ignored, and the default
+//! route proves nothing while any router is down. If the operator has assigned the routers to sides
+//! (`[anycast] lac_neighbours`, `core_neighbours`), a side is reachable while one of its routers is up and
+//! the kernel has a route.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,43 +14,45 @@ use holdfast_cluster::ways::Found;
 use crate::anycast::speaker::Routers;
 use crate::io::netlink;
 
-/// What the kernel said: the route to each place, if there is one.
+/// The kernel's route to each destination, if there is one.
 pub type Routes = BTreeMap<IpAddr, Option<netlink::Found>>;
 
-/// Everything that was found in one look.
+/// The routes and router states that one poll has found.
 #[derive(Clone, Debug, Default)]
 pub struct Look {
-    /// To LACs, from the address that they dial.
+    /// The routes to the LACs, with the address that each LAC dials as the source.
     pub lacs: Routes,
-    /// To places in the internet, for a packet of a subscriber.
+    /// The routes that a subscriber's packet would take to sample addresses on the internet.
     pub core: Routes,
-    /// To the routers themselves.
+    /// The routes to the configured routers.
     pub neighbours: Routes,
-    /// What BIRD says of them; `None` if it could not be asked.
+    /// The routers' states according to BIRD. `None` if BIRD could not be queried.
     pub routers: Option<Routers>,
 }
 
-/// On which side the routers are, as the operator says; nothing is said of those in neither list.
+/// The configured assignment of routers to the LAC side and the core side. A router may be in neither list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sides {
-    /// Towards the LACs.
+    /// The routers towards the LACs.
     pub lacs: BTreeSet<IpAddr>,
-    /// Towards the core.
+    /// The routers towards the core.
     pub core: BTreeSet<IpAddr>,
 }
 
 impl Look {
-    /// The routers that are down: by BIRD's word, or, where it says nothing, if no link leads to them.
+    /// Returns the routers that are down according to BIRD. A router that BIRD does not report is down if no
+    /// link leads to it.
     pub fn down(&self) -> BTreeSet<IpAddr> {
         let is_down = |router: &IpAddr| match self.routers.as_ref().and_then(|routers| routers.get(router)) {
             Some(found) => !found.is_up,
-            // Only a link of our own leads to a router by more than the default route.
+            // Only a directly connected link gives a route to a router that is more specific than the default
+            // route.
             None => !is_of_one_link(*router) && self.neighbours[router].is_none_or(|route| route.prefix == 0),
         };
         self.neighbours.keys().copied().filter(is_down).collect()
     }
 
-    /// How each LAC is reached. `tun`: the device behind which subscribers are, and no LAC.
+    /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
     pub fn lacs(&self, sides: &Sides, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let judge = |route: &Option<netlink::Found>| judge(*route, &sides.lacs, &down, tun);
@@ -60,9 +62,10 @@ impl Look {
             .collect()
     }
 
-    /// How the core is reached: any route will do, also the default one.
+    /// Classifies the routes to the core. Any route is sufficient, including the default route.
     ///
-    /// A network without the internet never has one of these routes; until one was `seen` the routers decide that are not the LACs'.
+    /// A network without internet access never has such a route. Until one has been `seen`, the state of the
+    /// core-side routers decides.
     pub fn core(&self, sides: &Sides, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let judge = |route: &Option<netlink::Found>| match judge(*route, &sides.core, &down, tun) {
@@ -85,12 +88,13 @@ impl Look {
         routers.map(|router| (router, state(router))).collect()
     }
 
-    /// Whether there is a route to any place in the internet.
+    /// Whether there is a route to any of the sample addresses on the internet.
     pub fn shows_internet(&self) -> bool {
         self.core.values().any(Option::is_some)
     }
 
-    /// As the operator says, or those by which no LAC is reached.
+    /// Returns the configured core-side routers, or by default the routers that are not the next hop to any
+    /// LAC.
     fn core_routers(&self, sides: &Sides) -> BTreeSet<IpAddr> {
         if !sides.core.is_empty() {
             return sides.core.clone();
@@ -126,7 +130,8 @@ fn judge(
     }
 }
 
-/// Its route depends on the interface, which the configuration does not name.
+/// Whether `address` is IPv6 link-local. The route to such an address depends on the interface, which the
+/// configuration does not name.
 fn is_of_one_link(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
@@ -150,7 +155,8 @@ mod tests {
         })
     }
 
-    /// Two routers, r1 towards the LACs and r2 towards the core, with these up by BIRD's word.
+    /// Builds a snapshot with router r1 towards the LACs and r2 towards the core. `up` has their states
+    /// according to BIRD.
     fn look(lac: Option<netlink::Found>, core: Option<netlink::Found>, up: [bool; 2]) -> Look {
         let router = |is_up| Router { is_up, announced: 1 };
         Look {

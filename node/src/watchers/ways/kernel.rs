@@ -14,27 +14,27 @@ use crate::dataplane::ipsec::Mode;
 use crate::io::ipsec::Monitor;
 use crate::io::netlink::{INTERNET, INTERNET6, Netlink};
 
-/// A BIRD that is silent is asked at each so many looks, once a second.
+/// If BIRD does not answer, it is queried only every Nth poll, which is once per second.
 const SILENT_LOOKS: u32 = 5;
 
-/// Whom to ask, and for what.
+/// The connections to the kernel and to BIRD, and the addresses to look up.
 #[derive(Debug)]
 pub struct Kernel {
-    /// Opened anew after an error: an answer that came too late would be read as the next one's.
+    /// Reopened after an error, because a late reply would be read as the reply to the next request.
     netlink: Option<Netlink>,
     speaker: Option<Speaker>,
     ipsec: Arc<Monitor>,
     /// The device through which subscribers are reached.
     tun: Option<u32>,
-    /// Somebody whom a subscriber's packet could come from.
+    /// A pool address that is used as the source in route lookups towards the core.
     subscriber: Option<IpAddr>,
     neighbours: Vec<IpAddr>,
-    /// Looks since BIRD last answered.
+    /// The number of polls since BIRD last answered.
     silences: u32,
 }
 
 impl Kernel {
-    /// As configured. `tun`: the device, if there is one.
+    /// `tun` is the index of the TUN device, if there is one.
     pub fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
         let anycast = config.anycast.as_ref();
         Self {
@@ -50,19 +50,21 @@ impl Kernel {
         }
     }
 
-    /// One look. What BIRD says is no part of the result's success; why it says nothing comes beside it.
+    /// Queries the kernel and BIRD once. An error from BIRD does not fail the query, and is returned
+    /// separately.
     pub fn look(&mut self, lacs: &Sample) -> (io::Result<Look>, Option<io::Error>) {
         let routes = self.routes(lacs);
         if routes.is_err() {
             self.netlink = None;
         }
-        // After the routes: BIRD takes a dead router's away once it knows that it is dead.
+        // Query BIRD last. BIRD marks a router as down before it removes the routes, so the states are never
+        // older than the routes.
         let (routers, silent) = self.routers();
         (routes.map(|look| Look { routers, ..look }), silent)
     }
 
-    /// What BIRD says, or why it says nothing. One that is busy may keep us waiting, so who has just been silent is not asked each time,
-    /// and once is no silence.
+    /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
+    /// often after a failure. A single timeout is not reported.
     fn routers(&mut self) -> (Option<Routers>, Option<io::Error>) {
         let Some(speaker) = &mut self.speaker else {
             return (None, None);
@@ -89,10 +91,11 @@ impl Kernel {
             Some(netlink) => netlink,
             None => self.netlink.insert(Netlink::open()?),
         };
-        // A wildcard is no source; the kernel chooses one then, as it does when we send.
+        // A wildcard address cannot be a source. The kernel then chooses the source, as it does for sent
+        // packets.
         let source = |own: IpAddr| Some(own).filter(|own| !own.is_unspecified());
         let rules = self.ipsec.view().rules.clone();
-        // A route that would leave in clear text is of no use for a LAC behind IPsec.
+        // A LAC that requires routed IPsec is unreachable if its route would send clear text.
         let is_usable = |lac, own| match rules.mode(Some(own), lac) {
             Some(Mode::Routed) => self
                 .ipsec
@@ -135,7 +138,7 @@ fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
     }
 }
 
-/// An address that a subscriber could have, of the first pool that has any.
+/// Returns an address that a subscriber could have, from the first pool that has one.
 fn subscriber(config: &Config) -> Option<IpAddr> {
     let of_ipv4 = config.ipv4_pools().find_map(|pool| {
         let mut hosts = pool.prefixes.iter().flat_map(|prefix| prefix.hosts());

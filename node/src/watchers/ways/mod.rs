@@ -1,10 +1,10 @@
-//! Checks five times per second whether this node can reach the LACs and the core, and reports the result to the other
-//! members.
+//! Checks five times per second whether this node can reach the LACs and the core, and reports the result to
+//! the other members.
 //!
 //! ```text
 //!   kernel: routes, by netlink --+
-//!   BIRD: routers that are up ---+--> judge --> holdfast_cluster::ways::Lookout, one per side --> the other members
-//!                                                                                            +--> Outlook --> serving
+//!   BIRD: routers that are up ---+--> evaluate --> ways::Lookout, one per side --+--> the other members
+//!                                                                                +--> readiness
 //! ```
 
 mod judge;
@@ -30,43 +30,43 @@ use crate::table::Common;
 
 const LOG_TARGET: &str = "holdfast::watchers::ways";
 
-/// After so many looks, two seconds, the table is asked anew who the LACs are.
+/// The sample of LACs is refreshed every Nth poll, which is every two seconds.
 const LOOKS_PER_SAMPLE: u32 = 10;
 
-/// What the last look found; for whoever wants to know whether this node can serve.
+/// The result of the last reachability check, from which the node's readiness is derived.
 #[derive(Clone, Debug, Default)]
 pub struct Outlook {
-    /// `None` before the first look.
+    /// The reachability of the LACs and the core. `None` before the first check.
     pub ways: Option<Ways>,
-    /// What BIRD says; `None` where nothing is announced.
+    /// The state of BIRD. `None` if the node announces no routes.
     pub speaker: Option<SpeakerSays>,
     /// The routers that are down.
     pub down: BTreeSet<IpAddr>,
 }
 
-/// How BIRD is.
+/// The result of querying BIRD.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SpeakerSays {
-    /// It does not answer, and why.
+    /// BIRD does not answer. The text is the error.
     Nothing(String),
-    /// This process may not open its socket.
+    /// This process has no permission to open BIRD's control socket.
     Forbidden,
-    /// Its neighbours.
+    /// BIRD has reported the state of its BGP neighbours.
     Routers(Routers),
 }
 
-/// The device behind which subscribers are.
+/// The state of the TUN device, through which subscribers are reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Device {
-    /// It is there.
+    /// The device is open.
     Open,
-    /// It could not be opened: no packet passes, and the node takes no calls.
+    /// The device could not be opened, so the node forwards no packets and accepts no calls.
     Missing,
-    /// None is wanted.
+    /// The node runs without a device, as the configuration allows.
     None,
 }
 
-/// To be spawned; ends with its task.
+/// Checks the reachability periodically. Spawn it as a task.
 pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device) {
     let config = common.config.load_full();
     let me = config.node.id;
@@ -82,7 +82,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
         if let Some(members) = members.filter(|members| members.is_witness(me))
             && common.table.published().own_groups().next().is_none()
         {
-            // It has no LACs, or has handed them over.
+            // A witness without groups serves no LACs, so there is nothing to check.
             members.set_ways(Ways::UNSAID);
             outlook.store(Arc::new(Outlook {
                 ways: Some(Ways::UNSAID),
@@ -90,14 +90,16 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
             }));
             continue;
         }
-        // A new member has its table, and with it the first LACs, from one moment to the next.
+        // Refresh an empty sample at every poll, because a new member receives its table and its first LACs
+        // all at once.
         if is_sample_due(&sample, number) {
             let elsewhere = members.map_or_else(Vec::new, |members| members.peers().addresses());
-            // Who dials another member's own address can be answered by that one alone.
+            // Skip LACs that dial another member's own address, because only that member can answer them.
             let is_common = |(_, dialled): &(IpAddr, IpAddr)| elsewhere.iter().all(|(_, own)| own != dialled);
             let lacs = common.directory.established_lacs().filter(is_common);
             sample.renew(lacs, !watch.lacs.way().is_sure());
-            // Who has the whole table and finds nobody in it is as good as one that remembers the last.
+            // If the up-to-date table has no LACs, this node must not rank below a member that still has a
+            // former LAC in its sample.
             needs_none = sample.is_empty() && common.table.published().caught_up();
         }
         let (asked, look, silent) = ask(kernel, sample.clone()).await;
@@ -135,7 +137,7 @@ pub fn check_core(
     core.handle_look(&routes, true)
 }
 
-/// One look, in a thread that may wait. `None` in place of who looked, if that has panicked.
+/// Runs one query on a thread that may block. Returns `kernel` for reuse, or `None` if the query panicked.
 async fn ask(mut kernel: Kernel, lacs: Sample) -> (Option<Kernel>, io::Result<Look>, Option<io::Error>) {
     let looked = tokio::task::spawn_blocking(move || {
         let (look, silent) = kernel.look(&lacs);
@@ -146,7 +148,7 @@ async fn ask(mut kernel: Kernel, lacs: Sample) -> (Option<Kernel>, io::Result<Lo
 }
 
 impl Outlook {
-    /// What is known after one look more.
+    /// Returns the status after another poll. Values that the poll could not determine are kept.
     fn after(&self, ways: Ways, look: &io::Result<Look>, silent: Option<io::Error>) -> Self {
         let said = look.as_ref().ok().and_then(|look| look.routers.clone());
         let speaker = match (said, silent) {
@@ -167,16 +169,16 @@ impl Outlook {
     }
 }
 
-/// What this node knows of its ways, from look to look.
+/// Tracks the reachability of the LACs and the core across polls.
 struct Watch {
     device: Device,
     is_member: bool,
     sides: Sides,
-    /// Index of the device through which subscribers are reached, and no LAC is.
+    /// The index of the TUN device. A route through it cannot lead to a LAC.
     tun: Option<u32>,
     lacs: Lookout,
     core: Lookout,
-    /// There has been a route to the internet.
+    /// Whether any poll has found a route to the internet.
     internet: bool,
     metrics: Arc<Metrics>,
 }
@@ -260,7 +262,8 @@ fn sides(config: &Config) -> Sides {
     }
 }
 
-/// `member`: there may be others to take over.
+/// Logs the loss or return of the route to the LACs. `member` is true in a cluster, where other nodes may
+/// take over.
 fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let lac = lac.map_or_else(String::new, |lac| lac.to_string());
     let (gives, takes) = groups(member);
@@ -290,7 +293,8 @@ fn log_core(lost: bool, member: bool) {
     }
 }
 
-/// What a loss and a return mean for a member's tunnels.
+/// Returns the log text that describes the effect on a member's groups: first for a lost route, then for a
+/// restored one.
 fn groups(member: bool) -> (&'static str, &'static str) {
     match member {
         true => (
@@ -301,7 +305,7 @@ fn groups(member: bool) -> (&'static str, &'static str) {
     }
 }
 
-/// Says which router has gone down or come up.
+/// Logs each router that has gone down or come up.
 fn log_changes(before: &Outlook, now: &Outlook) {
     for router in now.down.difference(&before.down) {
         tracing::warn!(target: LOG_TARGET, %router, "a router is down");

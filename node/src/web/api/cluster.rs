@@ -1,4 +1,4 @@
-//! The state of the nodes and the cluster, and the commands for them.
+//! API routes that show and manage the nodes and the cluster.
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};

@@ -1,4 +1,4 @@
-//! The graphs of lines and LACs as JSON, SVG and CSV, and signed links to them.
+//! API routes for the graphs of lines and LACs as JSON, SVG and CSV, and for signed links to them.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
@@ -152,7 +152,7 @@ async fn create_link(
     if valid_s > LINK_MAX_S {
         return Err(Failure::bad_request("valid_for can be at most 30d"));
     }
-    // The portal gets any error now, instead of its customer later.
+    // Fetch the graph once, so that the portal sees any error before its customer does.
     request.graph.fetch(&web).await?;
     let expires_unix_s = now_unix_s() + valid_s;
     let signed = web.keyring.sign(&caller.account, expires_unix_s, &request.graph);
@@ -185,7 +185,7 @@ async fn follow_link(
         ));
     };
     web.limit_link_rate(account)?;
-    // The link itself is a secret.
+    // Do not log the path, because the link is a secret.
     let entry = audit::Entry {
         operator: &account.name,
         client: connection.client,

@@ -1,4 +1,4 @@
-//! The lists of sessions, tunnels, LACs, sites and pseudowires.
+//! API routes that list sessions, tunnels, LACs, sites and pseudowires.
 
 use axum::Json;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use crate::api::{
 use crate::service::ranking::{Order, Ranking};
 use crate::web::error::{Failure, Query, Result};
 
-/// Items of a page.
+/// The default number of items per page.
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 

@@ -1,7 +1,7 @@
 //! The HTTP API under `/api/v1`.
 //!
-//! Each handler's attribute declares its route, its role and its tag. The OpenAPI description is generated from those
-//! attributes, and the guard enforces that description, so the two cannot disagree.
+//! Each handler's attribute declares its route, its role and its tag. The OpenAPI description is generated
+//! from those attributes, and access control enforces that description, so the two cannot disagree.
 
 mod cluster;
 mod graphs;
@@ -88,11 +88,12 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
             rules.get(&(method, path.as_str().to_owned())).copied(),
         );
         async move {
-            // Without a rule no handler has this method, and the router says which ones have.
+            // Without a rule, the route has no handler for this method. The router then replies with the
+            // allowed methods.
             let Some((access, takes_query)) = access else {
                 return Ok(next.run(request).await);
             };
-            // What looks like a filter must not be ignored.
+            // Reject unexpected parameters, because the caller may rely on them as a filter.
             if !takes_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
                 return Err(Failure::bad_request(
                     "this route takes no parameters in its query",
@@ -124,8 +125,8 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/api/{*rest}", any(unknown))
 }
 
-/// Adds what all operations have in common to the description, and returns what each of them demands, and whether it
-/// takes a query.
+/// Adds the security scheme and the error response to the OpenAPI description. Returns each operation's
+/// access rule, and whether it accepts query parameters.
 fn complete(description: &mut Value) -> HashMap<(Method, String), (Access, bool)> {
     description["components"]["securitySchemes"] = json!({ "token": { "type": "http", "scheme": "bearer" } });
     let error = json!({

@@ -1,4 +1,4 @@
-//! The responses that go on for a while, as server-sent events: the events of the cluster, traces and paced disconnects.
+//! API routes that stream server-sent events: cluster events, traces and paced disconnects.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use crate::web::guard::{self, Caller};
 use crate::web::monitor::Problems;
 use crate::web::server::Connection;
 
-/// Events that may wait for the client.
+/// The maximum number of events that are queued for one client.
 const WAITING_MAX: usize = 64;
-/// How often a comment shows that a quiet stream is alive, and the account is checked again.
+/// How often an idle stream sends a keepalive, and how often the account is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const TRACE_DEFAULT_S: u64 = 300;
 const TRACE_MAX_S: u64 = 3_600;
@@ -70,7 +70,7 @@ enum StreamEvent {
     End {},
 }
 
-/// The right to one stream, for as long as the account keeps its role.
+/// Permission to run one event stream. The stream ends if the account loses its role.
 struct Stream {
     web: Arc<Web>,
     caller: Caller,
@@ -101,7 +101,7 @@ impl FromRequestParts<Arc<Web>> for Stream {
 }
 
 impl Stream {
-    /// Runs `work` until it ends or the client goes away.
+    /// Runs `work` until it ends, the client disconnects, or the account loses its role.
     fn run<F: Future<Output = ()> + Send + 'static>(self, work: impl FnOnce(Events) -> F) -> Response {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let (events, work) = (Events(sender.clone()), work(Events(sender)));
@@ -118,7 +118,7 @@ impl Stream {
         });
         let stream =
             Sse::new(ReceiverStream::new(receiver)).keep_alive(KeepAlive::new().interval(CHECK_INTERVAL));
-        // nginx would otherwise hold the events back.
+        // nginx would otherwise buffer the events.
         ([("x-accel-buffering", "no")], stream).into_response()
     }
 
@@ -136,11 +136,11 @@ impl Stream {
 
 impl Events {
     async fn send(&self, event: StreamEvent) {
-        // Without a client, the stream's task drops the work.
+        // Ignore the error: if the client has disconnected, the stream's task cancels the work.
         let _ = self.0.send(Ok(encoded(&event))).await;
     }
 
-    /// Drops the event if the client is behind.
+    /// Queues the event, or drops it if the client's queue is full.
     fn offer(&self, event: StreamEvent) {
         let _ = self.0.try_send(Ok(encoded(&event)));
     }

@@ -1,4 +1,4 @@
-//! The requests about one subscriber.
+//! API routes for a single subscriber: diagnosis, disconnect, and export or deletion of personal data.
 
 use std::net::IpAddr;
 
@@ -27,7 +27,7 @@ pub fn routes() -> Routes {
         .routes(routes!(forget))
 }
 
-/// The time zone for the value of a parameter `utc_offset_minutes`.
+/// Validates the parameter `utc_offset_minutes`, and converts it to a time zone offset.
 pub fn utc_offset(minutes: Option<i16>) -> Result<UtcOffset> {
     let minutes = Some(minutes.unwrap_or(0)).filter(|minutes| (-840..=840).contains(minutes));
     let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
@@ -133,7 +133,7 @@ struct User {
 }
 
 impl User {
-    /// Calls that have not authenticated have an empty name, and are no user's.
+    /// Returns the user name. An empty name is rejected, because it would match all unauthenticated calls.
     fn name(&self) -> Result<&str> {
         Some(self.user.as_str())
             .filter(|name| !name.is_empty())

@@ -18,7 +18,7 @@ const LACS_PER_PAGE: usize = 100;
 
 #[derive(Deserialize)]
 pub struct ListQuery {
-    /// How many LACs are on the pages before.
+    /// The number of LACs on the preceding pages.
     #[serde(default)]
     skip: usize,
 }
@@ -75,12 +75,12 @@ pub async fn page(web: State, frame: Frame, Query(LacQuery { name, last }): Quer
     Ok(frame.within("/lacs").page(title, content))
 }
 
-/// Those with the most lossy lines first, and then the largest.
+/// Sorts LACs by their number of lossy lines and then of sessions, the highest first.
 pub fn sort(lacs: &mut [LacInfo]) {
     lacs.sort_by_key(|lac| Reverse((lac.lossy_lines.unwrap_or(0), lac.sessions)));
 }
 
-/// The page of a LAC. `address` may have a port.
+/// Returns the URL of a LAC's page. `address` may include a port.
 pub fn url_of(host_name: &str, address: &str) -> String {
     let without_port = address
         .parse()
@@ -94,7 +94,7 @@ pub fn url_of(host_name: &str, address: &str) -> String {
     )
 }
 
-/// Whether a search text names this LAC or a part of its name.
+/// Whether the search text is this LAC's address or profile, or part of its host name.
 pub fn matches(lac: &LacInfo, searched: &str) -> bool {
     let folded = |text: &str| names::text(&names::folded(text.as_bytes()));
     lac.address == searched || lac.profile == searched || folded(&lac.host_name).contains(&folded(searched))

@@ -1,4 +1,4 @@
-//! The frame that all pages share.
+//! The layout that all console pages share: header, navigation and footer.
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
@@ -19,7 +19,7 @@ use crate::service::story::Clock;
 use crate::web::guard::{self, CSRF_FIELD, Caller};
 use crate::web::{Web, credentials, now_unix_s};
 
-/// The script sets it to the browser's time zone, in minutes east of UTC.
+/// The cookie in which the console's script stores the browser's time zone, in minutes east of UTC.
 const ZONE_COOKIE: &str = "holdfast_utc_offset";
 
 static ASSET_DIGEST: LazyLock<String> =
@@ -27,7 +27,7 @@ static ASSET_DIGEST: LazyLock<String> =
 
 pub type Page = Html<String>;
 
-/// What a page needs to know about its reader.
+/// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
 pub struct Frame {
     pub clock: Clock,
@@ -79,12 +79,13 @@ impl Frame {
             .is_some_and(|caller| caller.account.role >= role)
     }
 
-    /// Belongs into every form that is posted.
+    /// Returns the hidden CSRF field, which every POST form must contain.
     pub fn csrf_field(&self) -> Markup {
         html! { input type="hidden" name=(CSRF_FIELD) value=[self.caller.as_ref().map(|caller| &caller.csrf_token)]; }
     }
 
-    /// A whole document. The script replaces those elements of `content` that have an ID and the attribute `data-live`.
+    /// Renders a complete HTML document. The console's script refreshes the elements of `content` that have
+    /// an ID and the attribute `data-live`.
     pub fn page(&self, title: &str, content: Markup) -> Page {
         let [style, script, icon] = ASSETS.map(|(path, ..)| format!("{path}?{}", *ASSET_DIGEST));
         let page = html! {

@@ -1,4 +1,4 @@
-//! The page of one line: the verdict of `why`, the graph, the sessions and the past calls.
+//! The console page of one subscriber line: the summary of `why`, the graph, the sessions and the past calls.
 
 use axum::response::Redirect;
 use maud::{Markup, html};
@@ -19,9 +19,9 @@ use crate::web::graph::Mark;
 
 #[derive(Deserialize)]
 pub struct LineQuery {
-    /// A whole user name, number, ID or address.
+    /// An exact user name, calling number, line ID or address.
     who: String,
-    /// Tells the lines of one user apart.
+    /// Selects one of the user's lines.
     #[serde(default)]
     line: String,
     last: Option<String>,
@@ -30,7 +30,7 @@ pub struct LineQuery {
 #[derive(Deserialize)]
 pub struct Disconnect {
     session: Target,
-    /// The page may be old, and another subscriber may have the session's IDs by now.
+    /// Guards against a stale page, because another subscriber may have the session's IDs by now.
     acct_session_id: String,
     /// The page to return to.
     #[serde(default)]
@@ -65,7 +65,7 @@ pub async fn page(
         page: ("/line", &[("who", &who), ("line", &line)]),
         in_api: &[("user", user), ("line", if is_of_one_id { id } else { "" })],
     };
-    // The text may be a number or an address, and the reader must see whose line this is.
+    // Prefer the user name as the title, because the search text may be only a number or an address.
     let title = first_of(&[report.site.as_ref().map_or("", |site| &site.name), user, &who]);
     let content = html! {
         div.heading #title data-live {
@@ -94,7 +94,8 @@ pub async fn disconnect(web: State, Form(form): Form<Disconnect>) -> Result<Redi
     Ok(Redirect::to(login::local(&form.next)))
 }
 
-/// The series of a user's line, and whether it is only that of this ID. Some LACs name a line differently after each redial.
+/// Returns a user's measurements, and whether they are limited to the line `id`. By default all line IDs are
+/// merged, because some LACs change the ID at each redial.
 async fn series(
     web: &Web,
     (user, id): (&str, &str),
@@ -113,14 +114,14 @@ async fn series(
     if user.is_empty() && id.is_empty() {
         return Ok(Default::default());
     }
-    // It fails if many lines share the login.
+    // Merging fails if many lines share the user name.
     if !wants_one_id && let Ok(joined) = of(None).await {
         return Ok((joined, false));
     }
     Ok((of(Some(id.to_owned())).await?, true))
 }
 
-/// The user and the line of the newest session, or else of the last call that was online.
+/// Returns the user name and line ID of the newest session, or else of the last call that was online.
 fn measured_line(report: &WhyReport) -> (&str, &str) {
     let current = report.sessions.iter().find(|it| is_online(it));
     let current = current.map(|it| {

@@ -1,4 +1,4 @@
-//! Logging in and out.
+//! The console's login and logout pages.
 
 use axum::Extension;
 use axum::http::header::SET_COOKIE;
@@ -19,7 +19,7 @@ use crate::web::{Web, now_unix_s};
 pub struct Fields {
     name: String,
     password: String,
-    /// The page that was asked for.
+    /// The page to open after the login.
     next: String,
 }
 
@@ -70,14 +70,16 @@ pub async fn log_out(web: State, Extension(caller): Extension<Caller>) -> Respon
     ([(SET_COOKIE, cookie(&web, "", 0))], Redirect::to("/login")).into_response()
 }
 
-/// With `Lax`, a link from a ticket system opens its page without a new login.
+/// Builds the Set-Cookie value. With `SameSite=Lax`, a link from a ticket system opens its page without a new
+/// login.
 fn cookie(web: &Web, value: &str, seconds: u64) -> String {
     let is_tls = web.config().web.as_ref().is_some_and(|web| web.tls.is_some());
     let secure = if is_tls { "; Secure" } else { "" };
     format!("{LOGIN_COOKIE}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
 }
 
-/// A login never leads to another site. Browsers read a backslash as a slash, and skip tabs.
+/// Returns `next` if it is a local path, and `/` otherwise, to prevent an open redirect. Browsers read a
+/// backslash as a slash and skip tabs, so both are rejected.
 pub fn local(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") {

@@ -75,13 +75,14 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
         )
         .fallback_service(guarded(None, false, axum::routing::any(unknown)).with_state(web.clone()));
     ASSETS.into_iter().fold(pages, |pages, (path, kind, content)| {
-        // Pages name the files with a digest of their content.
+        // Caching is safe, because the URLs in the pages contain a digest of the files.
         let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=86400")];
         pages.route(path, get(async move || (headers, content)))
     })
 }
 
-/// Sends a visitor without a login to the login page, and draws every other failure as a page.
+/// Applies access control. Redirects an unauthenticated visitor to the login page, and renders any other
+/// error as a page.
 async fn admit(web: Arc<Web>, access: Access, request: Request, next: Next) -> Response {
     let frame = Frame::new(&web, request.headers(), web.authenticate(request.headers()).ok());
     let wanted = match *request.method() {
@@ -102,7 +103,7 @@ async fn admit(web: Arc<Web>, access: Access, request: Request, next: Next) -> R
     }
 }
 
-/// A path with those parameters that are not empty.
+/// Builds a URL from a path and query parameters. Empty parameters are omitted.
 fn url(path: &str, parameters: &[(&str, &str)]) -> String {
     let parameters: Vec<_> = parameters.iter().filter(|(_, value)| !value.is_empty()).collect();
     match serde_urlencoded::to_string(parameters).expect("pairs of strings can be encoded") {
@@ -111,7 +112,8 @@ fn url(path: &str, parameters: &[(&str, &str)]) -> String {
     }
 }
 
-/// The page of a user, whichever line the user is on. That of a call without a name is its line's.
+/// Returns the URL of the page for all lines of a user. For a call without a user name, the line's ID is
+/// used.
 fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
     url(
         "/line",
@@ -119,7 +121,8 @@ fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
     )
 }
 
-/// The page of one line of a user. `names` are the user's and the site's, and `ids` the circuit ID, the remote ID and the calling number.
+/// Returns the URL of the page for one line of a user. `names` are the user name and the site name. `ids` are
+/// the circuit ID, the remote ID and the calling number.
 fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
     match names {
         [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_of(&ids))]),
@@ -127,7 +130,6 @@ fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
     }
 }
 
-/// The first text that is not empty.
 fn first_of<'a>(texts: &[&'a str]) -> &'a str {
     texts
         .iter()

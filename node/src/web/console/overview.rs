@@ -1,4 +1,4 @@
-//! The overview: what is wrong now, and the state of nodes, LACs, pools and RADIUS servers.
+//! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
 use maud::{Markup, html};
 
@@ -16,7 +16,7 @@ use crate::web::error::Result;
 use crate::web::{graph, monitor};
 
 const LACS_SHOWN: usize = 8;
-/// Further problems are folded away.
+/// Problems beyond this number are collapsed.
 const PROBLEMS_SHOWN: usize = 8;
 
 pub async fn page(web: State, frame: Frame) -> Result<Page> {
@@ -61,7 +61,7 @@ pub async fn page(web: State, frame: Frame) -> Result<Page> {
 }
 
 fn problem_list(problems: &[Condition], clock: Clock) -> Markup {
-    // Several nodes often have the very same problem.
+    // Group identical problems, because several nodes often report the same one.
     let mut groups: Vec<Vec<&Condition>> = Vec::new();
     for problem in problems {
         let same = groups

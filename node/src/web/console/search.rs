@@ -1,4 +1,5 @@
-//! The search, which takes whatever a caller knows. A single match leads straight to its page.
+//! The console's search by user name, phone number, circuit ID, address or LAC. A single match redirects to
+//! its page.
 
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
@@ -27,7 +28,7 @@ pub async fn page(
     frame: Frame,
     Query(SearchQuery { q }): Query<SearchQuery>,
 ) -> Result<Response> {
-    // A name may have spaces around it, but pasted ones are more likely. `why` finds the name either way.
+    // Surrounding spaces usually come from pasting. `why` still finds a name that really has them.
     let searched = q.trim();
     let go = |url: String| Ok(Redirect::to(&url).into_response());
     if searched.is_empty() {
@@ -44,7 +45,7 @@ pub async fn page(
         }
         _ => {}
     }
-    // A circuit ID may look like the IDs of a session, and then it goes first.
+    // Try `TUNNEL/SESSION` only now, because a circuit ID of the same form takes precedence.
     if let Ok(id @ Target::Session(..)) = searched.parse()
         && let Ok(it) = web.backend().session(id).await
     {
@@ -73,7 +74,7 @@ pub async fn page(
     Ok(frame.searching(searched).page("Search", content).into_response())
 }
 
-/// The subscribers of a report, with a heading.
+/// Renders the table of matching subscribers, with a heading.
 pub fn subscribers(report: &WhyReport, searched: &str, clock: Clock) -> Markup {
     let row = |it: &Subscriber| {
         let tone = match it.state.as_str() {
@@ -125,7 +126,8 @@ fn name(it: &Subscriber) -> &str {
     ])
 }
 
-/// A search by name leads to all lines of the user, and any other search to the line that it has found.
+/// Returns the link for a search result: to all lines of the user if the name matched, and otherwise to the
+/// matching line.
 fn url_of(it: &Subscriber, searched: &str) -> String {
     let is_by_name = it.user.to_lowercase().contains(&searched.to_lowercase());
     let page = if is_by_name { user_url } else { line_url };

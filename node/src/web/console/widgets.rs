@@ -1,4 +1,4 @@
-//! The parts that several pages use.
+//! HTML components that several console pages use: cards, tables, badges and graphs.
 
 use maud::{Markup, html};
 
@@ -10,7 +10,7 @@ use crate::service::story::Clock;
 use crate::web::error::{Failure, Result};
 use crate::web::graph::{self, Mark};
 
-/// The value of `last` and its name.
+/// The selectable graph periods: the value of the parameter `last`, and its label.
 const PERIODS: [(&str, &str); 5] = [
     ("1h", "1 hour"),
     ("6h", "6 hours"),
@@ -20,7 +20,7 @@ const PERIODS: [(&str, &str); 5] = [
 ];
 const PERIOD_DEFAULT: &str = "25h";
 
-/// How good something is. The text beside a colour always says the same.
+/// The colour of a status. The text next to it always gives the same information.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
     Good,
@@ -34,7 +34,7 @@ pub enum Tone {
 pub enum Column {
     Text(&'static str),
     Number(&'static str),
-    /// These two are left out on a narrow screen.
+    /// `MoreText` and `MoreNumber` columns are hidden on a narrow screen.
     MoreText(&'static str),
     MoreNumber(&'static str),
 }
@@ -81,12 +81,12 @@ impl Period {
     }
 }
 
-/// A section with a heading, which the script keeps current.
+/// Renders a section with a heading. The console's script refreshes it periodically.
 pub fn card(id: &str, heading: &str, content: Markup) -> Markup {
     html! { section.card #(id) data-live aria-labelledby={ (id) "-heading" } { h2 #{ (id) "-heading" } { (heading) } (content) } }
 }
 
-/// The first cell of a row is its header.
+/// Renders a table. The first cell of each row is the row's header.
 pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [Markup; N]>) -> Markup {
     let columns = columns.map(Column::parts);
     html! {
@@ -107,12 +107,12 @@ pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item 
     }
 }
 
-/// Large figures, each with its name and a remark.
+/// Renders key numbers in large type, each with its name and a remark.
 pub fn figures<const N: usize>(figures: [(&str, String, String); N]) -> Markup {
     html! { dl.figures { @for (name, value, remark) in figures { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
 }
 
-/// A text from anywhere, or a dash.
+/// Renders untrusted text safely, or a dash if it is empty.
 pub fn text(text: &str) -> Markup {
     html! { @if text.is_empty() { span.quiet { "–" } } @else { bdi { (printable(text)) } } }
 }
@@ -129,7 +129,7 @@ pub fn loss(percent: Option<f64>) -> Markup {
     html! { span.alarming[percent >= Some(1.0)] { (figure(percent, human::percent)) } }
 }
 
-/// A message of the node, with a capital letter and a full stop.
+/// Formats a message as a sentence, with a capital letter and a full stop.
 pub fn sentence(message: &str) -> String {
     let message = printable(message);
     let mut characters = message.trim_end_matches('.').chars();

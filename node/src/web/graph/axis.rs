@@ -6,7 +6,7 @@ use crate::service::story::Clock;
 
 const COLUMNS_MIN: u64 = 10;
 const COLUMNS_MAX: u64 = 300;
-/// So many labels fit on a phone.
+/// The number of time labels that fit on a phone's screen.
 const TICKS_MAX: u64 = 6;
 const DAY_S: u64 = 86_400;
 /// The distances between labels, in minutes.
@@ -14,7 +14,7 @@ const TICK_MINUTES: [u64; 15] = [
     1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 7_200, 20_160,
 ];
 
-/// Columns of equal duration, of which the last one contains the present.
+/// A time axis that is divided into columns of equal duration. The last column contains the current time.
 #[derive(Debug)]
 pub struct Timeline {
     clock: Clock,
@@ -24,7 +24,8 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Goes back to the earliest of `times` within the last `seconds`. A column is a whole number of bins.
+    /// Creates an axis that starts at the earliest of `times` within the last `seconds`. A column is a whole
+    /// number of bins.
     pub fn new(clock: Clock, seconds: u64, bin_s: u64, times: impl Iterator<Item = u64>) -> Self {
         let (now, bin_s) = (clock.now_unix_s, bin_s.max(1));
         let first = times
@@ -49,7 +50,7 @@ impl Timeline {
         self.columns as usize
     }
 
-    /// Joins the items of each column. They must be in the order of time.
+    /// Combines the items of each column with `join`. The items must be sorted by time.
     pub fn group<T, U>(
         &self,
         items: &[T],
@@ -62,12 +63,12 @@ impl Timeline {
         (0..self.columns).map(|column| of(column).map(&join)).collect()
     }
 
-    /// When a column begins, in words.
+    /// Formats the start time of a column.
     pub fn name(&self, column: usize) -> String {
         self.clock.at(self.start + column as u64 * self.column_s)
     }
 
-    /// The place of a time, in percent of the width.
+    /// Returns the x position of a time, in percent of the width.
     pub fn position(&self, unix_s: u64) -> String {
         format!(
             "{:.2}%",
@@ -75,7 +76,7 @@ impl Timeline {
         )
     }
 
-    /// The places and labels of round local times, away from the edges.
+    /// Returns the positions and labels of the ticks, which are at round local times and away from the edges.
     pub fn ticks(&self) -> Vec<(String, String)> {
         let (span, offset) = (self.span(), i64::from(self.clock.offset.whole_seconds()));
         let step = TICK_MINUTES
@@ -105,7 +106,7 @@ impl Timeline {
     }
 }
 
-/// The next number that is round, and whose half is round too.
+/// Rounds up to a number that makes a readable axis label, both whole and halved.
 pub fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.log10().floor());
     let mut rounds = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 6.0, 8.0]

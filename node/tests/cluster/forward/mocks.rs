@@ -1,4 +1,5 @@
-//! An LNS that takes calls and speaks no PPP, and a RADIUS server that gives the same reply to every user. Each runs on a thread.
+//! A mock LNS that accepts calls but runs no PPP, and a mock RADIUS server that gives the same reply to every
+//! user. Each runs on a thread.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
@@ -15,21 +16,22 @@ use crate::radius::SECRET;
 
 const POLL: Duration = Duration::from_millis(2);
 
-/// What the test sets and reads.
+/// The mock LNS's state, which tests can read and change.
 #[derive(Default)]
 pub struct State {
-    /// By the tunnel id of the caller, which is also ours. Clearing it is a restart.
+    /// The tunnels by the caller's tunnel ID, which the mock also uses as its own. Clearing the map simulates
+    /// a restart.
     pub tunnels: BTreeMap<TunnelId, (Connection, SocketAddr)>,
     pub secret: Option<Secret>,
-    /// Tunnels that were asked for.
+    /// The number of tunnels that were requested.
     pub dialled: usize,
-    /// Calls that were connected.
+    /// The number of calls that were connected.
     pub calls: u16,
 }
 
-/// Its thread ends when it is dropped.
+/// A mock next LNS. Its thread ends on drop.
 pub struct Lns {
-    /// Where it is dialled.
+    /// The address that receives SCCRQs.
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
@@ -113,7 +115,7 @@ impl State {
     }
 }
 
-/// Its thread ends when it is dropped.
+/// A mock RADIUS server that accepts every login. Its thread ends on drop.
 pub struct Accepting {
     pub port: u16,
     _alive: Arc<()>,

@@ -140,7 +140,7 @@ fn a_site_is_dialled_by_name_and_may_answer_from_another_port() {
     );
     let daemon = start(&site, &line);
     site.until("the call is connected", || lns.state().calls == 1);
-    // Long enough for the node to close a tunnel that it takes for one to a removed endpoint.
+    // Long enough for the node to close the tunnel if it wrongly treats the endpoint as removed.
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(lns.state().dialled, 1, "{}", site.log(4));
     assert!(!site.log(4).contains("another LNS is closed"), "{}", site.log(4));

@@ -1,4 +1,5 @@
-//! Expiry dates, CoA-Requests that repeat a plan, and the default realm. The node under test is node 4, standalone.
+//! Tests of expiry dates, CoA-Requests that repeat the Access-Accept's attributes, and the default realm. The
+//! node under test is node 4, standalone.
 
 use holdfast::aaa::radius::Builder;
 use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};

@@ -1,4 +1,5 @@
-//! `cluster recover --before` and `--drop-tunnel`, with a binary whose session table keeps its fault.
+//! Tests of `cluster recover --before` and `--drop-tunnel`, with a binary whose session table still has the
+//! bug that caused the panic.
 
 use std::fs::{self, File};
 use std::process::{Command, Output, Stdio};
@@ -13,7 +14,7 @@ use crate::line::Line;
 use crate::radius::{START, STOP, Server};
 use crate::site::{Site, text};
 
-/// The second call of tunnel 2 triggers these.
+/// Injected panics that the second call of tunnel 2 triggers.
 const IN_APPLY: &str = "apply:514";
 const IN_DERIVED_STATE: &str = "derive:514";
 const ADMIN_RESET: u32 = 6;

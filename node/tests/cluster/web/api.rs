@@ -1,4 +1,5 @@
-//! Every route of the API, against its description, and what one node answers for the others.
+//! Checks every API route against the OpenAPI description, and the requests that one node answers for other
+//! nodes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +21,8 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// Shows that lesser roles are refused, and returns a client with the role and the description of the responses.
+    /// Asserts that lower roles are refused. Returns a client with `role`, and the description of the route's
+    /// responses.
     fn admit(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (Client, Value) {
         let (method, template) = route.split_once(' ').unwrap();
         let operation =
@@ -48,7 +50,8 @@ impl Survey<'_> {
         (Client::of(self.site, 1, role), operation["responses"].clone())
     }
 
-    /// `rest` follows the route's part without parameters.
+    /// Sends a request, checks the response against the description, and returns its body. `rest` is appended
+    /// to the route's path up to its first parameter.
     fn ask(&mut self, role: &str, route: &str, rest: &str, body: Value) -> Value {
         let (method, path) = request(route, rest);
         let (client, responses) = self.admit(role, route, &path, &body);

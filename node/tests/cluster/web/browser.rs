@@ -137,7 +137,7 @@ impl<'a> Browser<'a> {
             .collect()
     }
 
-    /// The page may replace the element at any moment.
+    /// Retries an action until it succeeds, because the page may replace the element at any moment.
     fn act(&self, selector: &str, action: &str, parameters: &Value) {
         self.site.until(&format!("{action} {selector}"), || {
             let element = self.command("/element", json!({ "using": "css selector", "value": selector }));

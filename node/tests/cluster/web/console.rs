@@ -1,4 +1,4 @@
-//! A support call in Chromium.
+//! Tests the web console in Chromium, following the steps of a support call.
 
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_own
     assert_eq!(browser.errors(), [(); 0].map(|()| serde_json::Value::Null));
 }
 
-/// The page updates itself meanwhile.
+/// Waits until the page, which refreshes automatically, shows the injected loss and delay.
 fn shows_the_injected_loss_and_delay(site: &Site, browser: &Browser<'_>) {
     let mut figures = Vec::new();
     site.until("twenty probes are shown", || {

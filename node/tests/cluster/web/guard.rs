@@ -1,4 +1,5 @@
-//! What the server refuses, and that sessions do not notice it.
+//! Tests of the web server's authentication, CSRF protection, TLS and request limits, and that rejected
+//! requests do not affect sessions.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

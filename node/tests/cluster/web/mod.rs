@@ -22,7 +22,7 @@ use ureq::http::{Request, Response};
 use crate::caller::connect_lac;
 use crate::site::{POOL, Site};
 
-/// There is an account with the name of each role.
+/// The roles. Each has a test account of the same name.
 const ROLES: [&str; 3] = ["read", "support", "operate"];
 const PASSWORD: &str = "correct horse";
 
@@ -82,7 +82,7 @@ impl Client {
         self
     }
 
-    /// A browser that has logged in.
+    /// Logs in through the form, and returns a client that sends the session cookie.
     fn logged_in(self, account: &str) -> Self {
         let answer = self.post_form("/login", &[("name", account), ("password", PASSWORD)]);
         assert_eq!(answer.status, 303, "{answer:?}");
@@ -175,7 +175,7 @@ fn ids(session: &Value) -> String {
     format!("{}/{}", session["tunnel_id"], session["session_id"])
 }
 
-/// A LAC that a thread serves until it is dropped.
+/// A LAC that runs on its own thread until it is dropped.
 struct Lac(mpsc::Sender<Step>);
 
 type Step = Box<dyn FnOnce(&mut ConnectedLac) + Send>;

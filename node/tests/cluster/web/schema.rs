@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-/// `description` is the whole document.
+/// Validates `value` against `schema`. `description` is the whole OpenAPI document.
 pub fn check(description: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     let schema = resolved(description, schema);
     if let Some(choices) = schema["oneOf"].as_array() {
@@ -58,7 +58,7 @@ pub fn check(description: &Value, schema: &Value, value: &Value) -> Result<(), S
         .try_for_each(|item| check(description, &schema["items"], item))
 }
 
-/// Panics at a reference to nothing.
+/// Panics if a `$ref` has no target.
 pub fn check_references(description: &Value, part: &Value) {
     match resolved(description, part) {
         _ if part.get("$ref").is_some() => {}

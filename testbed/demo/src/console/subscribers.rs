@@ -19,7 +19,7 @@ pub const FLAPPING: &str = "dsl2004@isp.example";
 pub const REFUSED: &str = "dsl2009@isp.example";
 pub const CONGESTED: &str = "bras-west";
 
-/// The host name, the number of lines, and their least delay in milliseconds.
+/// A LAC's host name, number of lines, and minimum delay in milliseconds.
 pub type Lac = (&'static str, u16, f64);
 
 pub const LACS: [Lac; 3] = [
@@ -40,10 +40,10 @@ struct Cpe {
     next_change: Instant,
 }
 
-/// The addresses of the nodes that are running. They stand in for the routes to an anycast address.
+/// The addresses of the running nodes. They emulate the routes to an anycast address.
 pub type Routes = Arc<Mutex<Vec<SocketAddr>>>;
 
-/// The subscriber behind each call.
+/// The subscriber number of each call.
 type Numbers = Mutex<BTreeMap<SessionId, u16>>;
 
 /// The names of all subscribers.
@@ -134,7 +134,7 @@ impl Cpe {
                     .get_mut(&id)
                     .map(|call| call.client.name = name(self.number).into())
                     .map(|()| id);
-                // The first drops come soon, so that a newcomer sees them.
+                // The first disconnects come early, so that the user sees them soon after the start.
                 self.next_change = now
                     + Duration::from_secs(random_range(5..15))
                         .max(time.min(Duration::from_secs(900)).mul_f64(random_range(0.1..0.4)));
@@ -157,7 +157,7 @@ impl Cpe {
     }
 }
 
-/// The probability of loss, and the delay in milliseconds, of a frame at so many seconds after the start.
+/// Returns a frame's loss probability and delay in milliseconds, `seconds` after the start.
 fn quality((lac, _, least_ms): &Lac, number: u16, seconds: f64) -> (f64, f64) {
     let busy = wave(seconds, 1_500.0, 0.0);
     let (loss, queue_ms) = match name(number).as_str() {
@@ -177,7 +177,7 @@ fn activity(number: u16, seconds: f64) -> f64 {
     0.03 + 0.9 * wave(seconds, 900.0 + f64::from(number % 5) * 300.0, f64::from(number))
 }
 
-/// From 0 to 1, and near 0 most of the time. With the phase 0, it starts at its peak.
+/// Returns a periodic value from 0 to 1 that is near 0 most of the time. With phase 0, it starts at its peak.
 fn wave(seconds: f64, period_s: f64, phase: f64) -> f64 {
     (0.5 + 0.5 * (std::f64::consts::TAU * seconds / period_s + phase).cos()).powi(3)
 }

@@ -10,21 +10,21 @@ use holdfast_protocol::{SessionId, Settings};
 
 use super::{ScriptedLac, data_message};
 
-/// How long the socket is listened to before the timers are looked at.
+/// How long to wait for a datagram before running the timers.
 const TURN: Duration = Duration::from_millis(2);
 
-/// See the module.
+/// A [`ScriptedLac`] with a UDP socket and the real clock.
 pub struct ConnectedLac {
     pub lac: ScriptedLac,
     socket: UdpSocket,
     /// The node that the routers send the LAC's datagrams to.
     pub target: SocketAddr,
-    /// A call whose subscriber says nothing for now; what it has to say is kept.
+    /// A call whose outgoing frames are held back for now.
     pub silent: Option<SessionId>,
-    /// By how much a frame for a subscriber is delayed; `None` loses it.
+    /// Returns the delay for each frame to a subscriber, or `None` to drop it.
     pub impair: Impairment,
     delayed: Vec<(Duration, SessionId, Vec<u8>)>,
-    /// Data messages that were sent, which also gives their Ns.
+    /// Number of sequenced data messages sent, used as the next Ns.
     sent: u16,
     started: Instant,
 }
@@ -32,7 +32,7 @@ pub struct ConnectedLac {
 pub type Impairment = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
 
 impl ConnectedLac {
-    /// Opens the tunnel with this ID of the LAC's.
+    /// Opens a tunnel with the local ID `tunnel`.
     pub fn open(socket: UdpSocket, target: SocketAddr, tunnel: u16, settings: Settings) -> io::Result<Self> {
         socket.set_read_timeout(Some(TURN))?;
         Ok(Self {
@@ -54,17 +54,17 @@ impl ConnectedLac {
         SessionId::new(call).expect("not zero")
     }
 
-    /// The subscriber's line is cut.
+    /// Ends a call with a CDN, as after a loss of carrier.
     pub fn hang_up(&mut self, call: u16) {
         let now = self.now();
         self.lac.hang_up(now, SessionId::new(call).expect("not zero"));
         self.turn();
     }
 
-    /// Takes what comes within a moment, and sends what is due.
+    /// Waits briefly for one datagram, runs the timers, and sends pending output.
     pub fn turn(&mut self) {
         let mut buffer = [0; 2048];
-        // Nothing came, or a node that is gone refused.
+        // An error is a timeout, or a refused connection from a dead node.
         if let Ok(length) = self.socket.recv(&mut buffer) {
             self.receive(&buffer[..length]);
         }
@@ -105,7 +105,7 @@ impl ConnectedLac {
         }
     }
 
-    /// What the subscribers have to say, as data of the tunnel.
+    /// Drains the subscribers' frames and wraps them in data messages.
     fn frames(&mut self) -> Vec<Vec<u8>> {
         let Some(tunnel) = self.lac.line.connection.peer().tunnel else {
             return Vec::new();
@@ -127,7 +127,7 @@ impl ConnectedLac {
     }
 
     fn send(&self, datagram: &[u8]) {
-        // As lost as any, if the node's process is gone.
+        // Treat a send error, such as from a dead node, as packet loss.
         let _ = self.socket.send_to(datagram, self.target);
     }
 
@@ -136,7 +136,7 @@ impl ConnectedLac {
         self.target = format!("{target}:1701").parse().expect("an address");
     }
 
-    /// Serves the line until something is so.
+    /// Runs the LAC until `happens` returns true.
     pub fn until(&mut self, what: &str, mut happens: impl FnMut(&mut Self) -> bool) {
         let begun = Instant::now();
         while !happens(self) {

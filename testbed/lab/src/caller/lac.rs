@@ -1,4 +1,5 @@
-//! A LAC without a will of its own: the protocol's connection in its opening role, and the calls in it.
+//! The state of a test LAC: a control connection in the initiator role, and its calls. It acts only when
+//! called.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,28 +17,28 @@ pub struct Call {
     pub serial: u32,
     /// The subscriber's PPP.
     pub client: Client,
-    /// The LNS's id, once it has answered.
+    /// The LNS's session ID, once the LNS has answered.
     pub peer: Option<SessionId>,
-    /// The LAC or the LNS has cleared it.
+    /// Whether the LAC or the LNS has cleared the call.
     pub over: bool,
-    /// How the LNS did, if it did.
+    /// The reason, if the LNS cleared the call.
     pub end: Option<CallEnd>,
 }
 
-/// See the module.
+/// One tunnel of a test LAC, with its calls.
 #[derive(Debug)]
 pub struct Lac {
-    /// To the LNS.
+    /// The control connection to the LNS.
     pub connection: Connection,
-    /// By our own ids.
+    /// Calls by local session ID.
     pub calls: BTreeMap<SessionId, Call>,
-    /// Whether it demands numbered data.
+    /// Whether new calls require sequenced data messages.
     pub sequencing: bool,
-    /// The calling number of its next ICRQs; `None`: another one for each call.
+    /// Calling number for new ICRQs. With `None`, each call gets a different one.
     pub calling_number: Option<Vec<u8>>,
     /// If set, its next calls are outgoing calls to this number.
     pub called_number: Option<Vec<u8>>,
-    /// What its next ICRQs say about the access line.
+    /// Access line information for new ICRQs.
     pub vendor_avps: Vec<holdfast_protocol::avp::VendorAvp>,
 }
 
@@ -54,7 +55,7 @@ impl Lac {
         }
     }
 
-    /// Offers a call. `false`: the tunnel takes none now.
+    /// Places a call. Returns `false` if the tunnel cannot take one now.
     pub fn place_call(&mut self, now: Duration, local: SessionId, serial: u32, client: Client) -> bool {
         let placed = match self.called_number.clone() {
             Some(number) => self
@@ -103,7 +104,7 @@ impl Lac {
         }
     }
 
-    /// The subscriber's line is gone: CDN. `false`: there is no such call any more.
+    /// Sends a CDN for loss of carrier. Returns `false` if the call no longer exists.
     pub fn clear_call(&mut self, now: Duration, session: SessionId) -> bool {
         let cdn = Cdn::new(ResultCode::new(1));
         self.connection.close_call(now, session, cdn).is_ok()
@@ -124,7 +125,7 @@ pub fn ocrq(local: SessionId, call_serial: u32, called_number: Vec<u8>) -> Ocrq 
     }
 }
 
-/// A subscriber's frame on its way to the LNS.
+/// Wraps a subscriber's frame in a data message for the LNS.
 pub fn data_message(tunnel: TunnelId, session: SessionId, frame: &[u8]) -> Vec<u8> {
     let message = DataHeader::short(tunnel, session).message(frame);
     message.expect("a frame is not that long")

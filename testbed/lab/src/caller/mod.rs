@@ -1,5 +1,5 @@
-//! A LAC's tunnel and calls, and a subscriber's PPP behind each, on whatever clock they are given. The simulation and the tests of the
-//! LNS dial by it.
+//! A test LAC with one PPP client per call, driven by a clock that the caller supplies. The simulation and
+//! the LNS tests use it to dial in.
 
 mod connected;
 mod lac;

@@ -1,4 +1,4 @@
-//! A LAC that does what a test tells it.
+//! A LAC that tests drive step by step, without I/O.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,23 +8,23 @@ use holdfast_protocol::{CloseReason, Event, SessionId, Settings, TunnelId};
 
 use super::{Call, Lac};
 
-/// See the module.
+/// A test LAC that places calls and starts PPP on each call that the LNS answers.
 #[derive(Debug)]
 pub struct ScriptedLac {
-    /// From where it calls.
+    /// The LAC's source address.
     pub address: SocketAddr,
     /// Its tunnel and calls.
     pub line: Lac,
-    /// The tunnel has been up.
+    /// Whether the tunnel was ever established.
     pub established: bool,
-    /// The tunnel is over, and why.
+    /// The reason, once the tunnel is closed.
     pub closed: Option<CloseReason>,
     tunnel: u16,
     to_place: u16,
 }
 
 impl ScriptedLac {
-    /// Opens a tunnel, in which it places `calls` calls once that is up.
+    /// Opens a tunnel, and places `calls` calls once it is established.
     pub fn new(now: Duration, address: SocketAddr, tunnel: u16, calls: u16, settings: Settings) -> Self {
         let local = TunnelId::new(tunnel).expect("not zero");
         Self {
@@ -37,7 +37,7 @@ impl ScriptedLac {
         }
     }
 
-    /// A call that there is.
+    /// Returns a call. Panics if it does not exist.
     pub fn call(&mut self, session: SessionId) -> &mut Call {
         self.line.calls.get_mut(&session).expect("a call of this LAC")
     }
@@ -47,20 +47,20 @@ impl ScriptedLac {
         self.line.calls.values().next().expect("a call")
     }
 
-    /// The subscriber's line is gone: CDN.
+    /// Sends a CDN for loss of carrier.
     pub fn hang_up(&mut self, now: Duration, session: SessionId) {
         if self.line.clear_call(now, session) {
             self.call(session).over = true;
         }
     }
 
-    /// A control message of the LNS.
+    /// Handles a control message from the LNS.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
-        // What is not in order is dropped, as it should be.
+        // Invalid messages are dropped, as the protocol requires.
         let _ = self.line.connection.handle_input(now, datagram);
     }
 
-    /// Offers a call. Its subscriber's name is the number of tunnel and call.
+    /// Places a call. The user name is `tunnel << 8 | session` in decimal.
     pub fn place_call(&mut self, now: Duration, session: u16) {
         let local = SessionId::new(session).expect("not zero");
         let number = u32::from(self.tunnel) << 8 | u32::from(session);
@@ -68,7 +68,8 @@ impl ScriptedLac {
         self.line.place_call(now, local, u32::from(session), client);
     }
 
-    /// Handles events; gives the calls whose subscriber has something to say. A LAC commits nothing: all it has may leave.
+    /// Handles the connection's events, and returns the calls that were answered or closed. A LAC has no
+    /// session table to wait for, so all output is released at once.
     pub fn settle(&mut self, now: Duration) -> Vec<SessionId> {
         let mut started = Vec::new();
         while let Some(event) = self.line.connection.poll_event() {

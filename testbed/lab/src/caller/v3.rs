@@ -13,7 +13,7 @@ use md5::Md5;
 use serde::{Deserialize, Serialize};
 
 const HEADER: usize = 12;
-/// Where the MD5 digest is: behind the Message Type AVP, its own header and its type.
+/// Position of the MD5 digest: after the Message Type AVP, the digest AVP's header and the digest type.
 const DIGEST: std::ops::Range<usize> = 27..43;
 /// The lower half of this side's Control Connection IDs.
 const SUFFIX: u16 = 0xbeef;
@@ -26,7 +26,7 @@ const ICRQ: u16 = 10;
 const ICRP: u16 = 11;
 const ACK: u16 = 20;
 
-/// What carries L2TPv3.
+/// The transport of L2TPv3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
@@ -36,7 +36,7 @@ pub enum Transport {
     Ip,
 }
 
-/// What the LAC asks for.
+/// The L2TPv3 features that the LAC requests.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub transport: Transport,
@@ -47,7 +47,7 @@ pub struct Options {
     pub sequencing: bool,
 }
 
-/// What an SCCRP has said.
+/// Tunnel state learned from the SCCRP.
 #[derive(Debug)]
 struct Tunnel {
     own: u16,
@@ -55,7 +55,7 @@ struct Tunnel {
     nonce: Vec<u8>,
 }
 
-/// What an ICRP has said.
+/// Session state learned from the ICRP.
 #[derive(Debug, Default)]
 struct Session {
     own: u16,
@@ -68,7 +68,7 @@ struct Session {
 #[derive(Debug, Default)]
 struct Body(Vec<(u16, Vec<u8>)>);
 
-/// See the module. Its maps have the LNS's IDs as keys.
+/// Translates between an L2TPv2 LAC and an L2TPv3 LNS. The maps are keyed by the LNS's IDs.
 #[derive(Debug, Default)]
 pub struct Translator {
     options: Options,
@@ -292,7 +292,8 @@ impl Translator {
         Some(body.message(2, join(own, own_session), message))
     }
 
-    /// A tunnel ID can have been used before, so any nonce that came with it counts. A refusal has none.
+    /// Verifies the digest. A tunnel ID may be reused, so any nonce received for it is accepted. A refusal of
+    /// the tunnel has no nonce.
     fn is_authentic(&self, own: u16, new_nonce: Option<&[u8]>, message: &[u8]) -> bool {
         let Some(secret) = &self.options.secret else {
             return true;
@@ -315,8 +316,8 @@ impl Translator {
     }
 }
 
-/// A control message of either version in the layout of version 2, without what differs between its copies in version 3:
-/// the digest is removed, and an ACK becomes a ZLB.
+/// Converts a control message of either version to the L2TPv2 layout, so that retransmissions can be
+/// compared: the digest is removed, and an ACK becomes a ZLB.
 pub fn unsigned(message: &[u8]) -> Vec<u8> {
     let mut body = Body::of(message);
     if body.take(59).is_none() && message[1] == 2 {

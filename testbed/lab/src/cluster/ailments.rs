@@ -1,4 +1,4 @@
-//! Faults inside a node's process, on demand. A library that is preloaded into every node causes them.
+//! Injects disk, log, thread and clock faults into a node's process, through an LD_PRELOAD library.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use holdfast_host::command::run;
 use super::error::Result;
 
 const SOURCE: &str = include_str!("ailments.c");
-/// The environment variable that names a node's directory of ailments.
+/// The environment variable that names a node's fault directory. Each file in it activates one fault.
 pub const VARIABLE: &str = "AILMENTS";
 
-/// The library knows each by its name.
+/// A fault inside a node's process. The library matches the variant names.
 #[derive(Clone, Copy, Debug)]
 pub enum Ailment {
     /// Each sync takes 100 ms longer.
@@ -42,14 +42,14 @@ pub fn compile(directory: &Path) -> Result<PathBuf> {
     Ok(library)
 }
 
-/// The node with this directory has the ailment from now on.
+/// Activates a fault on the node that uses `directory`.
 pub fn inflict(directory: &Path, ailment: Ailment) -> Result<()> {
     fs::create_dir_all(directory)?;
     File::create(directory.join(format!("{ailment:?}")))?;
     Ok(())
 }
 
-/// Ends all ailments of the node with this directory.
+/// Clears all faults of the node that uses `directory`.
 pub fn cure(directory: &Path) -> Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;

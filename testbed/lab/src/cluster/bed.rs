@@ -1,14 +1,15 @@
-//! The standing lab: LACs, two routers, the nodes between them, a host in the core, and the network between the nodes.
+//! Network topology of the chaos lab: LACs, two routers, the nodes between them, a host in the core, and the
+//! cluster network.
 //!
 //! ```text
 //!   lac ---- r1 ---+--- n1 ---+--- r2 ---- core          10.1.I.0/24 r1 - nI, 10.2.I.0/24 r2 - nI, 10.30.0.0/24 r1 - r2
 //!             |    +--- n2 ---+    |                     10.10.0.0/24 lac - r1, 10.20.0.0/24 r2 - core
-//!             |    +--- n3 ---+    |                     10.10.1.1 to .10 the LACs, 10.77.0.I the nodes among themselves
+//!             |    +--- n3 ---+    |                     10.10.1.1 to .10 the LACs, 10.77.0.I the cluster network
 //!             +--------------------+
 //! ```
 //!
-//! BIRD with BFD on the routers and beside each node; both routers spread over all nodes that announce (ECMP). The routers may run
-//! FRR instead, and need not be joined ([`Routers`]).
+//! BIRD with BFD runs on the routers and on each node. Both routers use ECMP over all nodes that announce
+//! routes. Optionally, the routers run FRR or have no direct link ([`Routers`]).
 
 mod foreign_node;
 mod network;
@@ -42,31 +43,31 @@ pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 pub const POOL: &str = "100.64.0.0/15";
 /// The host in the core that answers the subscribers' pings.
 pub const CORE: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 2);
-/// The same where there is IPv6.
+/// The core host's IPv6 address.
 pub const CORE6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x20, 0, 0, 0, 0, 0, 2);
-/// The first LAC; the others follow.
+/// The first LAC's address. The other LACs have the following addresses.
 pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
 pub const LACS: u16 = 10;
 /// The highest node ID that has a certificate.
 pub const LAST_NODE: u8 = 9;
-/// How long the routers may take to see what they are to see.
+/// Timeout for routes and group ownership to converge.
 const ROUTES_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
 
-/// How to build a bed.
+/// Configuration of a chaos lab.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The `holdfast` program.
     pub program: PathBuf,
-    /// The stand-in for a later release, where one is wanted.
+    /// The binary to upgrade to, if a scenario needs one.
     pub next_program: Option<PathBuf>,
     pub nodes: u8,
-    /// The last of them is a witness.
+    /// Whether the last node is a witness.
     pub witness: bool,
     pub bfd_ms: u32,
-    /// FreeRADIUS in the core judges the subscribers, who have IPv6 if they want it.
+    /// Whether FreeRADIUS in the core authenticates the subscribers. Also enables IPv6.
     pub radius: bool,
-    /// All sessions are passed on to an LNS in the core.
+    /// Whether all sessions are switched to a next LNS in the core.
     pub onward: bool,
     /// The LACs must use IPsec in routed mode.
     pub ipsec: bool,
@@ -74,52 +75,52 @@ pub struct Settings {
     pub mppe: bool,
     /// The transport of the simulated LACs, if they use L2TPv3.
     pub l2tpv3: Option<crate::caller::v3::Transport>,
-    /// The nodes dial out themselves.
+    /// Whether the nodes dial site-to-site tunnels.
     pub lines: bool,
     pub seed: u64,
-    /// There is IPv6 even without `radius`.
+    /// Enables IPv6 even without `radius`.
     pub ipv6: bool,
-    /// The nodes must have room for this many sessions, if that is more than usual.
+    /// The nodes' `max_sessions`, if it is above the default.
     pub sessions: u32,
     /// Further sections of every node's configuration.
     pub sections: String,
 }
 
-/// The lab; dropped, everything is gone. The order of the fields is that of their end.
+/// The running lab. Dropping it removes everything, in the order of the fields.
 #[derive(Debug)]
 pub struct Bed {
-    /// For the standing checks, if there is RADIUS.
+    /// Records data for the standing checks. Present only with RADIUS.
     recorder: Option<Recorder>,
     pub faults: Faults,
     pub nodes: BTreeMap<u8, Node>,
-    /// Number 1 towards the LACs, number 2 towards the core.
+    /// Router 1 faces the LACs, and router 2 faces the core.
     routers: [Router; 2],
     apart: bool,
     pub mesh: Mesh,
-    /// Where the nodes' own lines lead.
+    /// The remote LNS of the nodes' site-to-site tunnels.
     pub far_end: Option<FarEnd>,
-    /// A namespace on the network between the nodes for who does not belong there, and what runs in it.
+    /// A non-member host on the cluster network, created on first use.
     outside: Option<Outside>,
     pub lac: Namespace,
-    /// The server, and what stands before it.
+    /// The RADIUS server and the relay in front of it.
     radius: Option<(FreeRadius, Relay)>,
-    /// The LNS to which sessions are passed on.
+    /// The next LNS for tunnel switching.
     _next_lns: Option<NodeUnderTest>,
     pub core: Namespace,
     common: Common,
     next_program: Option<PathBuf>,
-    /// The sections of each node that has a certificate, with all of them as members.
+    /// The cluster sections of each node that has a certificate, listing all such nodes as members.
     sections: BTreeMap<u8, String>,
     folder: Folder,
 }
 
-/// A folder that goes with its owner.
+/// A directory that is removed on drop.
 #[derive(Debug)]
 struct Folder(PathBuf);
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // What is left behind is removed by the next run.
+        // The next run removes any leftovers.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -130,7 +131,7 @@ impl Bed {
         Self::build_between(settings, Routers::default())
     }
 
-    /// The same between other routers than usual.
+    /// Like [`Self::build`], with a custom router setup.
     pub fn build_between(settings: &Settings, routers: Routers) -> Result<Self> {
         let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
         let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
@@ -146,7 +147,7 @@ impl Bed {
         }
         let radius = match settings.radius {
             true => {
-                // A node may ask from its address on the other side.
+                // A node may send RADIUS requests from its LAC-side address.
                 r2.ip("route add 10.1.0.0/16 via 10.30.0.1")?;
                 let server = FreeRadius::start_with_database(&core, &radius::users(), &radius::leases())?;
                 Some((server, Relay::start(&core, CORE)?))
@@ -155,7 +156,7 @@ impl Bed {
         };
         let next_lns = match settings.onward {
             true => {
-                // It answers where the nodes call from.
+                // The next LNS replies to the anycast address, from which the nodes dial.
                 r2.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
                 Some(next_lns::start(&settings.program, &core)?)
             }
@@ -223,7 +224,7 @@ impl Bed {
         Ok(bed)
     }
 
-    /// The first nodes, up to when the routers see them.
+    /// Starts the initial nodes and waits until the routers use them.
     fn start_nodes(&mut self, settings: &Settings) -> Result<()> {
         if settings.radius {
             self.recorder = Some(Recorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
@@ -251,7 +252,8 @@ impl Bed {
         self.wait_shares()
     }
 
-    /// Waits until the nodes of a new cluster have even shares, so that no group moves during a scenario for that reason.
+    /// Waits until the groups of a new cluster are evenly distributed, so that no rebalancing happens during
+    /// a scenario.
     fn wait_shares(&self) -> Result<()> {
         let deadline = Instant::now() + ROUTES_LIMIT;
         while self.nodes.len() > 1 && !self.view()?.has_even_shares() {
@@ -263,27 +265,27 @@ impl Bed {
         Ok(())
     }
 
-    /// What the configuration of a node says of the cluster when these are its members.
+    /// Returns a node's cluster configuration for the given members.
     fn sections_of(&self, id: u8, members: &[u8], join: bool) -> String {
         let all = self.sections.get(&id).map_or("", String::as_str);
         membership::restricted(all, members, join)
     }
 
-    /// All nodes' configurations name these members from the next start on.
+    /// Rewrites every node's configuration file with these members.
     pub fn set_members(&self, members: &[u8]) -> Result<()> {
         self.nodes
             .iter()
             .try_for_each(|(id, node)| node.configure(&self.sections_of(*id, members, false)))
     }
 
-    /// Starts one more node, which the cluster does not know yet; it waits to be added.
+    /// Starts a node that is not yet a member. It waits to be added.
     pub fn start_newcomer(&mut self, id: u8, members: &[u8]) -> Result<()> {
         let sections = self.sections_of(id, members, true);
         self.add_node(id, &sections, false)?;
         self.node(id)?.spawn()
     }
 
-    /// What the LACs of the lab are to do: ten of them, each with an address of its own.
+    /// Returns the simulator plan for the lab: ten LACs, each with its own address.
     pub fn plan(&self) -> Plan {
         let (user, password) = match self.radius {
             Some(_) => (radius::USER, radius::PASSWORD),
@@ -309,13 +311,13 @@ impl Bed {
         }
     }
 
-    /// Who judges the subscribers.
+    /// Returns the FreeRADIUS server.
     pub fn radius(&self) -> Result<&FreeRadius> {
         let none = || Error::Unmet("there is no FreeRADIUS here".into());
         self.radius.as_ref().map(|(server, _)| server).ok_or_else(none)
     }
 
-    /// What stands before that, where nodes ask.
+    /// Returns the relay between the nodes and FreeRADIUS.
     pub fn relay(&self) -> Result<&Relay> {
         let none = || Error::Unmet("there is no FreeRADIUS here".into());
         self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
@@ -326,7 +328,7 @@ impl Bed {
         self.recorder.as_ref().ok_or_else(none)
     }
 
-    /// What server and relay have seen goes beside the nodes' logs, for whoever looks into a failure.
+    /// Writes the logs of FreeRADIUS and the relay next to the nodes' logs, for debugging.
     pub fn write_down_radius(&self) -> Result<()> {
         if let Some((server, relay)) = &self.radius {
             fs::write(self.folder().join("radius-requests"), server.requests())?;
@@ -342,34 +344,35 @@ impl Bed {
             .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
     }
 
-    /// The program that the nodes run at first, and the one of a later release.
+    /// Returns the nodes' initial binary and the one to upgrade to.
     pub fn programs(&self) -> Result<[PathBuf; 2]> {
         let next = self.next_program.clone();
         let next = next.ok_or_else(|| Error::Unmet("there is no program of a later release".into()))?;
         Ok([self.common.program.clone(), next])
     }
 
-    /// The program that the nodes run at first.
+    /// Returns the nodes' initial binary.
     pub fn program(&self) -> &Path {
         &self.common.program
     }
 
-    /// Where logs and data lie.
+    /// Returns the directory with the logs and data.
     pub fn folder(&self) -> &Path {
         &self.folder.0
     }
 
-    /// The options that pppd needs on this bed.
+    /// Returns the options that pppd needs in this lab.
     pub fn client_options(&self) -> &'static [&'static str] {
         if self.common.mppe { mppe::OPTIONS } else { &[] }
     }
 
-    /// Where the log of each node ends now.
+    /// Returns the current end offset of each node's log.
     pub fn log_ends(&self) -> Vec<usize> {
         self.nodes.values().map(|node| node.printed_since(0).1).collect()
     }
 
-    /// A complaint for each node that has withdrawn its routes since [`Self::log_ends`]. A killed process logs no withdrawal.
+    /// Returns a message for each node that has withdrawn its routes since [`Self::log_ends`]. A killed
+    /// process logs no withdrawal.
     pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
         let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
             let (printed, _) = node.printed_since(*end);
@@ -380,7 +383,7 @@ impl Bed {
             .collect()
     }
 
-    /// The sum over all nodes of the counters whose names are wanted.
+    /// Sums the counters with matching names over all nodes.
     pub fn counted(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut sum = 0;
         for node in self.nodes.values() {
@@ -395,7 +398,7 @@ impl Bed {
         Ok(sum)
     }
 
-    /// How the cluster sees itself, by the first node that answers.
+    /// Returns the cluster status from the first node that answers.
     pub fn view(&self) -> Result<View> {
         let mut first = None;
         for node in self.nodes.values().filter(|node| node.pid().is_some()) {
@@ -407,7 +410,7 @@ impl Bed {
         Err(first.unwrap_or_else(|| Error::Unmet("no node runs".into())))
     }
 
-    /// All links are up again, and no node is frozen or has an ailment.
+    /// Brings all links up, thaws all nodes and clears all injected faults.
     pub fn heal(&mut self) -> Result<()> {
         self.mesh.heal();
         if let Ok(relay) = self.relay() {

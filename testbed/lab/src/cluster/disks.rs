@@ -1,4 +1,4 @@
-//! Lost disks and damaged files, and what an operator does about them.
+//! Simulates lost disks and damaged files, and runs the operator's recovery procedures.
 
 use std::fs::File;
 
@@ -8,7 +8,7 @@ use super::bed::Bed;
 use super::error::Result;
 use crate::capture::retry;
 
-/// Turns on automatic membership, in place of the header of `[cluster]`.
+/// Replaces the `[cluster]` header to turn on automatic membership.
 pub const AUTOMATIC: &str = "[cluster]\nautomatic = true\n";
 
 impl Bed {
@@ -37,7 +37,7 @@ impl Bed {
         self.command_cluster("undrain", dead)
     }
 
-    /// Cuts the counter files of a dead node to a third of their length.
+    /// Truncates the counter files of a dead node to a third of their length.
     pub fn truncate_counters(&self, dead: u8) -> Result<()> {
         let data = self.folder().join(format!("node{dead}/data"));
         for name in ["counters", "counters-of-others", "counters-kept"] {

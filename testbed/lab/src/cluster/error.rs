@@ -1,4 +1,4 @@
-//! Why a scenario could not be played to its end.
+//! Errors that abort a chaos scenario.
 
 use crate::{daemon, load_generator};
 
@@ -12,7 +12,7 @@ pub enum Error {
     Simulator(#[from] load_generator::Error),
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// Something that had to happen did not.
+    /// An expectation failed.
     #[error("{0}")]
     Unmet(String),
     #[error("the operator's socket: {0}")]

@@ -1,4 +1,5 @@
-//! Lines that the cluster dials itself, to an LNS beside the LACs: what befalls subscribers must not reach them either.
+//! Site-to-site tunnels that the cluster dials to a remote LNS in the LAC namespace. Like subscriber
+//! sessions, they must survive every fault.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -12,15 +13,15 @@ use crate::namespace::Namespace;
 use crate::node_api;
 use crate::node_config::{NodeUnderTest, Settings};
 
-/// So many that every node has some.
+/// Enough that every node owns some.
 const LINES: usize = 12;
-/// Where the LNS listens.
+/// Listen address of the remote LNS.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 10, 3, 1);
-/// The far end counts as gone after 40 s, and a line that was lost is dialled again within a minute.
+/// The remote LNS is declared dead after 40 s, and a lost site is redialled within a minute.
 const UP_LIMIT: Duration = Duration::from_secs(110);
 const POLL: Duration = Duration::from_millis(50);
 
-/// What the nodes of the cluster say of them.
+/// Returns the nodes' `[[site]]` sections.
 pub fn sections() -> String {
     let line = |number: usize| {
         let keys = if number.is_multiple_of(2) {
@@ -35,16 +36,16 @@ pub fn sections() -> String {
     (1..=LINES).map(line).collect()
 }
 
-/// The far end of all lines.
+/// The remote LNS of all site-to-site tunnels.
 #[derive(Debug)]
 pub struct FarEnd {
     node: NodeUnderTest,
-    /// The sessions when a scenario began, by its own ids, and how often one had been negotiated anew.
+    /// The remote LNS's tunnel and session IDs, and its renegotiation count, at the start of the scenario.
     before: (BTreeSet<(u16, u16)>, u64),
 }
 
 impl FarEnd {
-    /// Starts it where the LACs are. The lines agree to MPPE and to L2TPv3 if its `[[lac]]` has them.
+    /// Starts the remote LNS in the LAC namespace. The sites use MPPE or L2TPv3 if `lac_keys` enables it.
     pub fn start(program: &Path, lac: &Namespace, lac_keys: &'static str) -> Result<Self> {
         lac.ip(&format!("addr add {ADDRESS}/32 dev lo"))?;
         let user = |number: usize| format!("[[user]]\nname = \"line{number}\"\npassword = \"line\"\n\n");
@@ -83,7 +84,8 @@ impl FarEnd {
             .ok_or_else(|| Error::Unmet("the far end does not count renegotiations".into()))
     }
 
-    /// A scenario begins: all lines are up. How many were lost since the one before, for it takes a while until a dead one is noticed.
+    /// Waits until all sites are up, at the start of a scenario. Returns how many were lost since the
+    /// previous scenario began, because a dead tunnel is detected late.
     pub fn begin(&mut self) -> Result<u64> {
         let (lost, _) = self.disturbed()?;
         let deadline = Instant::now() + UP_LIMIT;
@@ -104,7 +106,7 @@ impl FarEnd {
         }
     }
 
-    /// Lines that are not what they were then: gone or dialled anew, and negotiated anew.
+    /// Returns how many sites were lost or redialled, and how many renegotiated, since [`Self::begin`].
     pub fn disturbed(&self) -> Result<(u64, u64)> {
         let (ids, renegotiations) = &self.before;
         let lost = ids.difference(&self.ids()?).count() as u64;

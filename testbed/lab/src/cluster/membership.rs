@@ -11,9 +11,9 @@ use holdfast_host::command::run;
 use super::error::Result;
 use super::mesh::PORT;
 
-/// The sections of each member's configuration; a single node has none.
+/// Returns each member's cluster sections. A single node has none.
 ///
-/// Certificates and keys go to `folder`, which must not have any yet.
+/// Writes certificates and keys to `folder`, which must not contain any yet.
 pub fn sections(
     program: &Path,
     folder: &Path,
@@ -44,7 +44,8 @@ pub fn sections(
         .collect()
 }
 
-/// The same sections with these members alone; `join` for a node that the cluster does not know yet.
+/// Removes all `[[member]]` sections except those of `members`. Set `join` for a node that is not yet a
+/// member.
 pub fn restricted(sections: &str, members: &[u8], join: bool) -> String {
     let mut parts = sections.split("\n[[member]]\n");
     let mut text = parts.next().unwrap_or_default().trim_end().to_owned();

@@ -1,8 +1,8 @@
-//! The network between the nodes: a TUN device in each node's namespace, and a switch of our own between them that loses,
-//! repeats, delays or cuts what it is told to, each direction by itself and from a seed.
+//! Emulates the cluster network: a TUN device in each node's namespace, and a user-space switch that can
+//! drop, duplicate, delay or partition each direction separately, with seeded randomness.
 //!
-//! The devices belong to this process, so a node may die as often as it likes without its address going away. (The test
-//! machines' kernel has no netem.)
+//! This process owns the devices, so a node's address survives the node's death. The test machines' kernel
+//! has no netem.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -27,14 +27,14 @@ const DEVICE: &str = "mesh";
 const MTU: u16 = 1500;
 /// Where members listen for each other, TCP and UDP.
 pub const PORT: u16 = 1710;
-/// Packets taken from one device before the others have their turn.
+/// Maximum packets read from one device before moving to the next.
 const BATCH: usize = 64;
-/// How soon the switch notices that it was told something.
+/// How often an idle switch checks for configuration changes.
 const TURN: Duration = Duration::from_millis(20);
-/// Where an IPv4 header names its protocol.
+/// Offset of the protocol field in an IPv4 header.
 const PROTOCOL_AT: usize = 9;
 const UDP: u8 = 17;
-/// Nothing passes.
+/// Drops every packet.
 const CUT: Impairment = Impairment {
     loss: 100.0,
     duplication: 0.0,
@@ -64,11 +64,12 @@ struct Shared {
 struct State {
     seed: u64,
     ports: BTreeMap<u8, Arc<File>>,
-    /// By sender and receiver.
+    /// Keyed by sending and receiving node.
     links: BTreeMap<(u8, u8), Link<Vec<u8>>>,
-    /// Of what this node sends or receives this protocol is dropped, as by a firewall.
+    /// A node and an IP protocol. Such packets from or to the node are dropped, as by a firewall.
     blocked: Option<(u8, u8)>,
-    /// Every packet takes this long, and those under way with their time of arrival and their receiver.
+    /// One-way delay of every packet. `under_way` holds the delayed packets with their arrival time and
+    /// receiver.
     latency: Duration,
     under_way: VecDeque<(Duration, u8, Vec<u8>)>,
 }
@@ -96,7 +97,7 @@ impl Mesh {
         })
     }
 
-    /// Gives a node its device.
+    /// Creates a node's TUN device and connects it to the switch.
     pub fn connect(&self, node: u8, namespace: &Namespace) -> Result<()> {
         let config = TunConfig {
             name: DEVICE.into(),
@@ -127,7 +128,7 @@ impl Mesh {
         Ok(())
     }
 
-    /// Takes a node's device away. As long as it is open the node's namespace lives.
+    /// Closes a node's device. An open device would keep the node's namespace alive.
     pub fn disconnect(&self, node: u8) {
         let mut state = self.shared.lock();
         state.ports.remove(&node);
@@ -140,19 +141,19 @@ impl Mesh {
         state.links.values_mut().for_each(|link| link.set(impairment));
     }
 
-    /// Impairs the links that a partition has left.
+    /// Impairs the links that are not partitioned.
     pub fn impair_uncut(&self, impairment: Impairment) {
         let mut state = self.shared.lock();
         let uncut = state.links.values_mut().filter(|link| !link.is_cut());
         uncut.for_each(|link| link.set(impairment));
     }
 
-    /// Nothing of what this node sends arrives.
+    /// Drops all packets from `node`.
     pub fn mute(&self, node: u8) {
         self.set_where(CUT, |from, _| from == node);
     }
 
-    /// Nothing of what the others send reaches this node.
+    /// Drops all packets to `node`.
     pub fn deafen(&self, node: u8) {
         self.set_where(CUT, |_, to| to == node);
     }
@@ -162,19 +163,19 @@ impl Mesh {
         self.shared.lock().blocked = Some((node, UDP));
     }
 
-    /// The round-trip time between any two nodes.
+    /// Sets the round-trip time between any two nodes.
     pub fn set_round_trip(&self, time: Duration) {
         self.shared.lock().latency = time / 2;
     }
 
-    /// Everything passes again.
+    /// Removes all impairments and partitions.
     pub fn heal(&self) {
         self.set_round_trip(Duration::ZERO);
         self.shared.lock().blocked = None;
         self.impair_all(Impairment::default());
     }
 
-    /// Returns a function that lists the senders and receivers between which nothing passes.
+    /// Returns a function that lists the partitioned (sender, receiver) pairs.
     pub fn watch_cuts(&self) -> impl Fn() -> BTreeSet<(u8, u8)> + use<> {
         let shared = self.shared.clone();
         move || {
@@ -221,7 +222,7 @@ impl Shared {
                 .values()
                 .map(|port| PollFd::new(port.as_fd(), PollFlags::POLLIN))
                 .collect();
-            // An interrupted wait is a short one.
+            // An interrupted poll just ends early.
             let _ = ppoll(&mut descriptors, Some(TimeSpec::from_duration(wait)), None);
             for ((from, port), descriptor) in ports.iter().zip(&descriptors) {
                 if descriptor.any() == Some(true) {
@@ -233,7 +234,7 @@ impl Shared {
 }
 
 impl State {
-    /// Takes packets of one node and puts them on their way.
+    /// Reads a batch of packets from one node and queues them for delivery.
     fn forward(&mut self, now: Duration, from: u8, mut port: &File, buffer: &mut [u8]) {
         for _ in 0..BATCH {
             // Nothing left, or the namespace is going away.
@@ -278,7 +279,7 @@ impl State {
     }
 }
 
-/// Hands a packet over; what the kernel has no room for is lost, as on any network.
+/// Writes a packet to a node's device. It is lost if the kernel's queue is full, as on any network.
 fn deliver(ports: &BTreeMap<u8, Arc<File>>, to: u8, packet: &[u8]) {
     if let Some(port) = ports.get(&to) {
         let _ = port.as_ref().write(packet);

@@ -1,4 +1,4 @@
-//! The LNS in the core to which the cluster passes all its sessions on.
+//! The next LNS for the tunnel switching scenarios. It runs in the core namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,15 +9,15 @@ use crate::namespace::Namespace;
 use crate::next_lns;
 use crate::node_config::NodeUnderTest;
 
-/// Where it listens.
+/// Listen address of the next LNS.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 3);
 
-/// What the nodes of the cluster say of it.
+/// Returns the configuration that makes the nodes switch all sessions to the next LNS.
 pub fn sections() -> String {
     next_lns::sections(ADDRESS)
 }
 
-/// Starts it. Its subscribers may ping its host: that is the core.
+/// Starts the next LNS. Its subscribers may ping its host, which is the core host.
 pub fn start(program: &Path, core: &Namespace) -> Result<NodeUnderTest> {
     core.ip(&format!("addr add {ADDRESS}/24 dev r2"))?;
     let mut node = NodeUnderTest::with(program, &next_lns::settings(core, ADDRESS, CORE))?;

@@ -1,4 +1,4 @@
-//! One node: its namespace, its process, the BIRD beside it, and how to ask it.
+//! Controls one node of the chaos lab: its namespace, its daemon, its BIRD, and CLI queries.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -26,17 +26,17 @@ use crate::node_config::{self, Settings};
 use crate::process::ProcessGroup;
 use crate::server::{DELEGATED_POOL, LINK_POOL};
 
-/// How long a node may take until it answers on its operator's socket.
+/// How long a node may take until it answers on its control socket.
 const START_LIMIT: Duration = Duration::from_secs(20);
 /// `state` of a member that answers.
 const ALIVE: &str = "alive";
-/// Entries that a member may be behind and count as caught up: HELLOs make new ones all the time.
+/// Maximum lag in log entries for a member to count as caught up. HELLOs create new entries all the time.
 const MAX_BEHIND: u64 = 500;
-/// How long a killed process, and the parent that watches over it, may take to be gone.
+/// How long a killed daemon and its parent process may take to exit.
 const END_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
-/// The site's line. Both are routed and announced while it is up, and only then.
+/// The site's user. Its address and network are routed and announced only while its session is up.
 const SITE_USER: &str = r#"[[user]]
 name = "site"
 password = "site"
@@ -45,20 +45,20 @@ routes = ["198.51.100.0/28 5"]
 
 "#;
 
-/// Health, at its usual port.
+/// Enables the health endpoints on the default port.
 const HTTP: &str = "[http]\n";
 
-/// What all nodes of a bed have in common.
+/// Settings that apply to all nodes of a lab.
 #[derive(Clone, Debug)]
 pub struct Common {
     /// The `holdfast` program.
     pub program: PathBuf,
-    /// The bed's folder.
+    /// The lab's directory.
     pub folder: PathBuf,
     pub bfd_ms: u32,
-    /// To be preloaded; see [`ailments`].
+    /// The LD_PRELOAD library; see [`ailments`].
     pub ailments: PathBuf,
-    /// The pool has prefixes, and the router towards the core is told of them.
+    /// Whether the pool has IPv6 prefixes, which are announced to the core router.
     pub ipv6: bool,
     /// See [`ipsec`].
     pub ipsec: bool,
@@ -101,71 +101,71 @@ bird_socket = "{socket}"
     }
 }
 
-/// One node; dropped, it is killed.
+/// One node. Dropping it kills the daemon.
 #[derive(Debug)]
 pub struct Node {
     pub id: u8,
-    /// It votes and owns nothing.
+    /// Whether the node is a witness, which votes but owns no groups.
     pub witness: bool,
     daemon: Daemon,
     speaker: Option<Speaker>,
-    /// `holdfast anycast watch`, which shares BIRD's life and not the server's.
+    /// `holdfast anycast watch`, which starts and stops with BIRD, not with the daemon.
     watch: Option<ProcessGroup>,
     common: Common,
     config: PathBuf,
-    /// The directory of its [`ailments`].
+    /// The directory whose files activate this node's [`ailments`].
     ailments: PathBuf,
     pub namespace: Namespace,
 }
 
-/// `holdfast cluster status --json`, as far as it matters here.
+/// The relevant fields of `holdfast cluster status --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct View {
-    /// 0: none is known.
+    /// 0 if no leader is known.
     pub leader: u8,
     pub term: u64,
     pub groups_without_owner: u32,
-    /// Groups that an order is about to move.
+    /// Groups that a command is about to move.
     pub groups_moved: u32,
     /// Version of commands and rows that the table uses.
     pub table_version: u32,
-    /// Rows with the newer version's field in this node's table; the older program does not know of any.
+    /// Rows in this node's table that have the next version's field. The older binary does not report this.
     pub rows_of_next_version: Option<u64>,
     pub failure_timeout_ms: u64,
     pub nodes: Vec<Member>,
     pub warnings: Vec<String>,
 }
 
-/// One line of it.
+/// One member in the cluster status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Member {
     pub id: u8,
     pub state: String,
     pub witness: bool,
-    /// It says that it has lost its way to the LACs.
+    /// Whether the member reports that it cannot reach the LACs.
     pub no_way_to_lacs: bool,
-    /// The same of the core.
+    /// Whether the member reports that it cannot reach the core.
     pub no_way_to_core: bool,
     /// Groups that it owns.
     pub groups: u32,
-    /// Entries that it lacks of what the furthest node has applied; none: it was never heard.
+    /// Log entries by which the member lags the most advanced node. `None` if it has never responded.
     pub behind: Option<u64>,
     pub health: String,
     pub round_trip_us: Option<u64>,
 }
 
-/// A line of `holdfast tunnels --json`, as far as it matters here.
+/// The relevant fields of an entry of `holdfast tunnels --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct TunnelInfo {
-    /// Our id.
+    /// The local tunnel ID.
     pub tunnel_id: u16,
-    /// Address and port of the LAC, and its id of the tunnel.
+    /// Address and port of the LAC.
     pub peer: String,
     pub peer_tunnel_id: u32,
-    /// The node that owns it; 0: the one that answers.
+    /// The owning node. 0 means the node that was queried.
     pub owner: u64,
 }
 
@@ -177,7 +177,7 @@ impl View {
         serving().all(|member| (256 / count..=256_usize.div_ceil(count)).contains(&(member.groups as usize)))
     }
 
-    /// Whether one leads, all live, every group has its owner and nobody is far behind.
+    /// Whether there is a leader, all members are alive and caught up, and every group has a stable owner.
     pub fn is_settled(&self) -> bool {
         let near = |member: &Member| member.behind.is_some_and(|behind| behind <= MAX_BEHIND);
         let well = |member: &Member| member.state == ALIVE && near(member);
@@ -186,9 +186,9 @@ impl View {
 }
 
 impl Node {
-    /// Writes the configuration; `sections` are those of the cluster. Starts nothing yet.
+    /// Writes the configuration, with the cluster's `sections`, but starts nothing.
     ///
-    /// A witness serves nobody: no LAC reaches it, and no BIRD runs beside it.
+    /// A witness is unreachable for LACs and runs no BIRD.
     pub fn new(id: u8, namespace: Namespace, common: &Common, sections: &str, witness: bool) -> Result<Self> {
         let folder = common.folder.join(format!("node{id}"));
         fs::create_dir_all(&folder)?;
@@ -218,7 +218,7 @@ impl Node {
         Ok(node)
     }
 
-    /// From the next start on the node runs this program.
+    /// Sets the binary for the next start.
     pub fn set_program(&mut self, program: &Path) {
         self.common.program = program.to_owned();
         self.daemon.set_program(program);
@@ -229,7 +229,7 @@ impl Node {
         self.daemon.set_environment(table_panic::VARIABLE, fault);
     }
 
-    /// Waits for a process that is to end by itself, and not well; what it has printed since `offset`.
+    /// Waits for the daemon to exit with an error, and returns its log from `offset`.
     pub fn wait_refusal(&mut self, offset: usize) -> Result<String> {
         let status = self.daemon.wait_end(START_LIMIT);
         let (printed, _) = self.printed_since(offset);
@@ -242,7 +242,7 @@ impl Node {
         }
     }
 
-    /// Writes the configuration with these sections of the cluster, which count from the next start on.
+    /// Writes the configuration with these cluster sections. It takes effect at the next start.
     pub fn configure(&self, sections: &str) -> Result<()> {
         let anycast = if self.witness {
             String::new()
@@ -312,7 +312,7 @@ impl Node {
         self.config.with_file_name("holdfast.sock")
     }
 
-    /// Waits until the process answers on its operator's socket.
+    /// Waits until the daemon answers on its control socket.
     pub fn wait_ready(&mut self) -> Result<()> {
         self.daemon.wait_listening()?;
         let deadline = Instant::now() + START_LIMIT;
@@ -357,13 +357,13 @@ impl Node {
         Ok(run(&mut command)?)
     }
 
-    /// BIRD dies without a word, and what runs beside it.
+    /// Kills BIRD and the watch process without a BGP shutdown.
     pub fn kill_speaker(&mut self) {
         self.speaker = None;
         self.watch = None;
     }
 
-    /// `kill -9` of the process that serves, and waits until its parent is gone too.
+    /// Sends SIGKILL to the daemon, and waits until its parent process has exited too.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(status) = self.daemon.wait_end(Duration::ZERO) {
             let (id, tail) = (self.id, self.daemon.tail());
@@ -373,7 +373,7 @@ impl Node {
         self.reap()
     }
 
-    /// The node has this ailment until [`Self::cure`].
+    /// Injects a fault, which lasts until [`Self::cure`].
     pub fn inflict(&self, ailment: Ailment) -> Result<()> {
         ailments::inflict(&self.ailments, ailment)
     }
@@ -389,12 +389,12 @@ impl Node {
         Ok(())
     }
 
-    /// The exit code of a process that is to end without help; `None` if it keeps running.
+    /// Waits for the daemon to exit and returns its exit code, or `None` if it keeps running.
     pub fn wait_exit_code(&mut self) -> Option<i32> {
         self.daemon.wait_end(START_LIMIT)?.code()
     }
 
-    /// Its disk is lost.
+    /// Deletes the data directory, to simulate a lost disk.
     pub fn lose_data(&self) -> Result<()> {
         Ok(fs::remove_dir_all(self.config.with_file_name("data"))?)
     }
@@ -407,7 +407,7 @@ impl Node {
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for a successful exit.
     pub fn terminate(&mut self) -> Result<()> {
         self.register(None);
         let status = self.daemon.terminate()?;
@@ -421,7 +421,7 @@ impl Node {
         }
     }
 
-    /// A signal to the process that serves.
+    /// Sends a signal to the daemon, but not to its parent process.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = self
             .pid()
@@ -430,13 +430,13 @@ impl Node {
         Ok(())
     }
 
-    /// It and its parent stop in the same instant, as in a container that is paused; BIRD runs on.
+    /// Stops the daemon and its parent process together, as in a paused container. BIRD keeps running.
     pub fn freeze(&self) -> Result<()> {
-        // The parent first: it must not see its child hang.
+        // The parent is stopped first, so that it cannot detect its child hanging.
         self.signal_both(Signal::SIGSTOP)
     }
 
-    /// Both go on, if they run.
+    /// Resumes the daemon and its parent process, if they exist.
     pub fn thaw(&self) -> Result<()> {
         match self.pid() {
             Some(_) => self.signal_both(Signal::SIGCONT),
@@ -451,7 +451,7 @@ impl Node {
         self.signal(signal)
     }
 
-    /// A signal to BIRD and what runs beside it.
+    /// Sends a signal to BIRD and the watch process.
     pub fn signal_speaker(&self, signal: Signal) -> Result<()> {
         if let Some(watch) = &self.watch {
             watch.signal(signal)?;
@@ -461,7 +461,7 @@ impl Node {
             .map_or(Ok(()), |speaker| speaker.signal(signal))
     }
 
-    /// The process that serves: the child, where a parent watches over it.
+    /// Returns the daemon's PID. Under a supervising parent process, that is the child's PID.
     pub fn pid(&self) -> Option<u32> {
         let first = self.daemon.pid()?;
         let children = fs::read_to_string(format!("/proc/{first}/task/{first}/children")).unwrap_or_default();
@@ -469,19 +469,19 @@ impl Node {
         Some(child.unwrap_or(first))
     }
 
-    /// What the node has printed from an offset on, and where that ends.
+    /// Returns the node's log from `offset`, and the new end offset.
     pub fn printed_since(&self, offset: usize) -> (String, usize) {
         let mut printed = self.daemon.printed().unwrap_or_default();
         let end = printed.len();
         (printed.split_off(offset.min(end)), end)
     }
 
-    /// Waits for a process that someone else has killed; whether that came about.
+    /// Waits for a process that was killed externally. Returns whether it exited in time.
     pub fn wait_gone(&mut self, within: Duration) -> bool {
         self.daemon.wait_gone(within)
     }
 
-    /// What an operator's command prints with `--json`.
+    /// Runs a `holdfast` command with `--json` and returns the parsed output.
     pub fn ask(&self, arguments: &[&str]) -> Result<serde_json::Value> {
         let mut command = std::process::Command::new(&self.common.program);
         command
@@ -510,7 +510,7 @@ impl Node {
         Ok(tunnels.into_iter().filter(own).collect())
     }
 
-    /// The sessions in its table, whoever owns them.
+    /// Returns all sessions in this node's table, regardless of owner.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
         let value = self.ask(&["sessions"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("sessions: {error}")))
@@ -521,7 +521,7 @@ impl Node {
         Ok(self.namespace.ip(&format!("route show {prefix}"))?)
     }
 
-    /// Why a probe is told that no subscriber should dial here; nothing, if he should.
+    /// Returns the reason why `/ready` fails, or an empty string if the node is ready.
     pub fn unready(&self) -> Result<String> {
         let asked = self
             .namespace
@@ -532,14 +532,14 @@ impl Node {
         }
     }
 
-    /// How this node sees the cluster.
+    /// Returns this node's cluster status.
     pub fn view(&self) -> Result<View> {
         let value = self.ask(&["cluster", "status"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("cluster status: {error}")))
     }
 }
 
-/// The keys of the `[[lac]]`, for the nodes and for the far end of their sites.
+/// Returns the `[[lac]]` keys for the nodes and for the remote LNS of their sites.
 pub fn lac_keys(has_mppe: bool, is_v3: bool) -> &'static str {
     match (has_mppe, is_v3) {
         (true, _) => mppe::LAC,

@@ -1,4 +1,5 @@
-//! Failures that last, and that the cluster has to get over by itself: at their end nobody may be without answers from the core.
+//! Measures persistent faults that the cluster must work around automatically. At the end, every session must
+//! reach the core.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,17 +10,18 @@ use super::stage::{EXTRA, Stage};
 use super::verdict::Spread;
 use crate::load_generator::{Command, SessionState};
 
-/// Calls that arrive meanwhile; the others are left for what comes after.
+/// Calls placed during the outage. The remaining spare subscribers are left for later steps.
 const CALLS: u32 = EXTRA / 2;
-/// The last look is so many pings long.
+/// Length of the final check, in ping intervals.
 const PINGS: u32 = 5;
 
 /// Pings sent and answered so far, by subscriber.
 type Pings = BTreeMap<u32, (u32, u32)>;
 
 impl Stage {
-    /// Does something that lasts for `time`, and measures what the subscribers see of it while calls arrive. Whoever still
-    /// pings the core in vain by then is in the dark, and must not be. `what` says to people what it is.
+    /// Injects a fault with `action`, and measures its effect for `time` while new calls arrive. A session
+    /// that gets no ping replies from the core at the end is a violation. `what` describes the fault in the
+    /// report.
     pub fn outage(
         &mut self,
         what: &str,
@@ -50,7 +52,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Of the sessions that are open.
+    /// Returns the ping counts of the open sessions.
     fn pings(&mut self) -> Result<Pings> {
         let sessions = self.simulator.sessions()?.into_iter();
         let open = sessions.filter(|session| session.state == SessionState::Open);
@@ -60,7 +62,7 @@ impl Stage {
     }
 }
 
-/// How many have pinged more than once since and heard nothing.
+/// Counts the sessions that sent at least two pings since `before` and got no reply.
 fn in_the_dark(before: &Pings, after: &Pings) -> usize {
     let is_dark = |subscriber: &u32, (sent, answered): &(u32, u32)| {
         after
@@ -80,7 +82,7 @@ mod tests {
     #[test]
     fn who_pings_and_hears_nothing_is_in_the_dark() {
         let before = Pings::from([(1, (5, 5)), (2, (5, 5)), (3, (5, 5)), (4, (5, 5))]);
-        // Answered; in the dark; has hardly asked; hung up.
+        // In order: answered; blackholed; only one ping sent; hung up.
         let after = Pings::from([(1, (9, 8)), (2, (9, 5)), (3, (6, 5))]);
         assert_eq!(in_the_dark(&before, &after), 1);
     }

@@ -1,4 +1,5 @@
-//! xl2tpd and pppd on a real kernel, dialled in beside the simulated LACs: another opinion on whether anybody notices.
+//! xl2tpd and pppd on a real kernel, connected alongside the simulated LACs as an independent check that
+//! faults go unnoticed.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -24,13 +25,13 @@ const TAP: &str = "guest0";
 pub struct RealClient {
     guest: Guest,
     interface: Interface,
-    /// What a renegotiation would add to.
+    /// Configure-Requests in pppd's log once connected. A renegotiation would add more.
     configure_requests: usize,
 }
 
 impl RealClient {
-    /// Boots the guest in the LACs' namespace, below `folder`, and dials as `user`, whose password is the name, with further options
-    /// of pppd's.
+    /// Boots the guest in the LAC namespace, with its files in `folder`, and dials as `user` with extra pppd
+    /// `options`. The password equals the user name.
     pub fn connect(
         image: &Image,
         lac: &Namespace,
@@ -38,7 +39,7 @@ impl RealClient {
         user: &str,
         options: &[&str],
     ) -> Result<Self> {
-        // A disturbed client before this one had it.
+        // Clean up after a previous client that was disturbed.
         let _ = lac.ip(&format!("link del {TAP}"));
         let _ = Self::set_heard(lac, true);
         let _ = fs::remove_dir_all(folder.join("guest"));
@@ -64,7 +65,7 @@ impl RealClient {
         Ok(client)
     }
 
-    /// Fails if the interface went down or was negotiated anew, or if nothing gets through.
+    /// Fails if the interface went down or renegotiated, or if pings fail.
     pub fn expect_undisturbed(&self) -> Result<()> {
         let events = self.guest.journal_since(0);
         let ppp: Vec<_> = events.iter().filter(|line| line.starts_with("ppp ")).collect();
@@ -81,35 +82,34 @@ impl RealClient {
         self.ping()
     }
 
-    /// The address that it was given.
+    /// Returns the address that the LNS assigned.
     pub fn address(&self) -> Ipv4Addr {
         self.interface.local
     }
 
-    /// The machine that it runs on.
     pub fn guest(&self) -> &Guest {
         &self.guest
     }
 
-    /// Its PPP interface.
+    /// Returns the name of the PPP interface.
     pub fn interface(&self) -> &str {
         &self.interface.name
     }
 
-    /// What the client sends is lost behind its network from here on, or arrives again.
+    /// Blackholes all packets from the client (`heard` is false), or lets them through again.
     pub fn set_heard(lac: &Namespace, heard: bool) -> Result<()> {
         let order = if heard { "del" } else { "add" };
         lac.ip(&format!("rule {order} from {ADDRESS} blackhole"))?;
         Ok(())
     }
 
-    /// Lets a host of this address stand behind the client.
+    /// Adds an address that represents a host on the client's LAN.
     pub fn put_behind(&self, host: Ipv4Addr) -> Result<()> {
         self.guest.check(&format!("ip addr add {host}/32 dev lo"))?;
         Ok(())
     }
 
-    /// Whether the core answers a host behind the client.
+    /// Pings the core from a host on the client's LAN.
     pub fn ping_from(&self, host: Ipv4Addr) -> Result<()> {
         self.guest
             .check(&format!(

@@ -1,4 +1,4 @@
-//! Between the nodes and the server: passes datagrams both ways, and withholds answers of one kind until it is told otherwise.
+//! A UDP relay between the nodes and the RADIUS server, which can hold back or drop selected replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -17,25 +17,25 @@ use super::error::Result;
 use super::standing::CANARY;
 use crate::namespace::Namespace;
 
-/// Authentication and accounting, at the relay and at the server.
+/// The authentication and accounting ports of both the relay and the server.
 const PORTS: [u16; 2] = [1812, ACCOUNTING_PORT];
 const ACCOUNTING_PORT: u16 = 1813;
-/// How soon the relay notices that it is to end, milliseconds.
+/// How often an idle relay checks the stop flag.
 const TURN_MS: u16 = 20;
-/// Sockets towards the server, one for each that a node asks from; the oldest serves another when all are taken.
+/// Sockets towards the server, one per client socket of a node. When all are taken, the oldest is reused.
 const UPSTREAM: usize = 64;
 /// Acct-Status-Type (RFC 2866 §5.1).
 const START: u32 = 1;
 const INTERIM: u32 = 3;
 
-/// Answers that can be withheld.
+/// The kinds of replies that the relay can hold back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
-    /// To Access-Requests.
+    /// Replies to Access-Requests.
     Access,
-    /// To Accounting-Requests that say Start.
+    /// Replies to accounting Starts.
     Start,
-    /// To those that say Interim-Update.
+    /// Replies to Interim-Updates.
     Interim,
 }
 
@@ -46,14 +46,14 @@ pub enum Ports {
     Both,
 }
 
-/// What a request is about.
+/// The kind and user name of a request.
 #[derive(Clone, Debug)]
 struct Subject {
     held: Option<Held>,
     user: String,
 }
 
-/// An answer that waits.
+/// A reply that is being held back.
 #[derive(Debug)]
 struct Waiting {
     port: usize,
@@ -67,11 +67,11 @@ struct State {
     cut_off: BTreeMap<u8, Ports>,
     held: Option<Held>,
     waiting: Vec<Waiting>,
-    /// A line a datagram.
+    /// Log with one line per datagram.
     history: String,
 }
 
-/// See the module; dropped, it ends.
+/// A running RADIUS relay. Dropping it stops its thread.
 #[derive(Debug)]
 pub struct Relay {
     shared: Arc<Shared>,
@@ -86,18 +86,18 @@ struct Shared {
     begun: Instant,
 }
 
-/// A socket towards the server, and who asks through it.
+/// A socket towards the server, and the client that uses it.
 #[derive(Debug)]
 struct Upstream {
     port: usize,
     socket: UdpSocket,
     from: Option<SocketAddr>,
-    /// By identifier.
+    /// Requests by RADIUS identifier.
     asked: BTreeMap<u8, Subject>,
 }
 
 impl Relay {
-    /// Listens at `address` in a namespace, on whose loopback the server is.
+    /// Listens on `address` in `namespace`, and forwards to the server on that namespace's loopback.
     pub fn start(namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
         let open = || -> std::io::Result<_> {
             let listen = |port| UdpSocket::bind((address, port));
@@ -140,12 +140,12 @@ impl Relay {
         })
     }
 
-    /// From here on answers of this kind wait.
+    /// Starts holding back replies of this kind.
     pub fn hold(&self, what: Held) {
         self.shared.lock().held = Some(what);
     }
 
-    /// The users, other than canaries, whose answers wait on their way to a node.
+    /// Returns the users, other than canaries, whose replies to `node` are being held.
     pub fn waiting_for(&self, node: u8) -> BTreeSet<String> {
         let state = self.shared.lock();
         let there = state
@@ -166,25 +166,25 @@ impl Relay {
         self.shared.lock().cut_off.clear();
     }
 
-    /// All answers that wait leave at once, and no more are withheld.
+    /// Sends all held replies and stops holding.
     pub fn release(&self) {
         let mut state = self.shared.lock();
         state.held = None;
         for waiting in std::mem::take(&mut state.waiting) {
             let line = format!("released {} to {}", waiting.user, waiting.to);
             self.shared.note(&mut state, &line);
-            // Who has asked may be dead.
+            // The requesting node may be dead.
             let _ = self.shared.sockets[waiting.port].send_to(&waiting.octets, waiting.to);
         }
     }
 
-    /// Returns a function that says whether the answers to Access-Requests are withheld.
+    /// Returns a function that reports whether replies to Access-Requests are being held.
     pub fn watch_logins_held(&self) -> impl Fn() -> bool + use<> {
         let shared = self.shared.clone();
         move || shared.lock().held == Some(Held::Access)
     }
 
-    /// What has passed, a line each: seconds since the start of the lab, and what it was.
+    /// Returns the relay's log. Each line starts with the seconds since the lab started.
     pub fn history(&self) -> String {
         self.shared.lock().history.clone()
     }
@@ -211,7 +211,7 @@ impl Shared {
         writeln!(state.history, "{at:.3} {line}").expect("writing to a string cannot fail");
     }
 
-    /// Waits for datagrams and passes all that are there.
+    /// Waits for datagrams and relays all that are queued.
     fn turn(&self, upstream: &mut [Upstream], next: &mut usize) {
         let sockets = self
             .sockets
@@ -220,7 +220,7 @@ impl Shared {
         let mut ready: Vec<_> = sockets
             .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN))
             .collect();
-        // Interrupted or not: who has nothing says so.
+        // The result is not needed, because all sockets are non-blocking.
         let _ = poll(&mut ready, PollTimeout::from(TURN_MS));
         drop(ready);
         let mut buffer = [0; 4096];
@@ -262,7 +262,7 @@ impl Shared {
         );
         self.note(&mut self.lock(), &line);
         upstream.asked.insert(packet.id(), subject);
-        // A server that is dead says so here; the node notices by itself.
+        // Sending fails if the server is dead. The node detects that by a timeout.
         let _ = upstream.socket.send(octets);
     }
 
@@ -317,7 +317,7 @@ fn subject(packet: &Packet<'_>) -> Subject {
     }
 }
 
-/// Which node has an address: 10.1.N.2 or 10.2.N.2.
+/// Returns the node ID N of the address 10.1.N.2 or 10.2.N.2.
 fn node_of(address: SocketAddr) -> Option<u8> {
     match address.ip() {
         IpAddr::V4(address) => Some(address.octets()[2]),

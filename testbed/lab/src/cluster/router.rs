@@ -1,4 +1,5 @@
-//! The two routers, one towards the LACs and one towards the core: a namespace each, BIRD or FRR in it, and where it sends what.
+//! The lab's two routers, one facing the LACs and one facing the core. Each is a namespace that runs BIRD or
+//! FRR.
 
 use std::path::{Path, PathBuf};
 
@@ -7,15 +8,15 @@ use super::speaker::{self, Speaker};
 use crate::frr::Frr;
 use crate::namespace::Namespace;
 
-/// How the routers of a bed are.
+/// The router setup of a lab.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Routers {
     pub program: Program,
-    /// They are not joined: each knows its own side alone, and offers the nodes nothing else.
+    /// Whether the routers have no direct link. Each then announces only its own side to the nodes.
     pub apart: bool,
 }
 
-/// What runs on them.
+/// The routing daemon on the routers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Program {
     #[default]
@@ -23,18 +24,18 @@ pub enum Program {
     Frr,
 }
 
-/// What a router's configuration depends on.
+/// Parameters of one router's configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Side {
     /// 1: towards the LACs; 2: towards the core.
     pub number: u8,
     pub apart: bool,
     pub bfd_ms: u32,
-    /// It speaks IPv6 with the nodes too.
+    /// Whether the router also peers with the nodes over IPv6.
     pub ipv6: bool,
 }
 
-/// One of them; dropped, it is gone.
+/// One router. Dropping it removes its process and namespace.
 #[derive(Debug)]
 pub struct Router {
     process: Option<Process>,
@@ -51,7 +52,7 @@ enum Process {
 }
 
 impl Router {
-    /// Starts it; its files are in `folder`.
+    /// Starts the router, with its files in `folder`.
     pub fn start(namespace: Namespace, program: Program, side: Side, folder: &Path) -> Result<Self> {
         let mut router = Self {
             process: None,
@@ -64,7 +65,7 @@ impl Router {
         Ok(router)
     }
 
-    /// Its process dies without a word.
+    /// Kills the routing daemon without a BGP shutdown.
     pub fn kill(&mut self) {
         self.process = None;
     }
@@ -90,7 +91,7 @@ impl Router {
         Ok(())
     }
 
-    /// What it says of its neighbours, for people.
+    /// Returns the state of the BGP neighbours, for error messages.
     pub fn neighbours(&mut self) -> String {
         match &mut self.process {
             None => "it does not run".into(),
@@ -108,7 +109,7 @@ impl Router {
         Ok(())
     }
 
-    /// The nodes to which it sends what is for `prefix`.
+    /// Returns the nodes that are next hops for `prefix`.
     pub fn nodes_for(&self, prefix: &str) -> Result<Vec<u8>> {
         let text = self.namespace.ip(&format!("-j route show {prefix}"))?;
         let routes: serde_json::Value =

@@ -1,4 +1,4 @@
-//! BIRD 2 on a router or beside a node, in the foreground and in a namespace.
+//! Runs BIRD 2 in the namespace of a router or node, and generates the routers' BIRD and FRR configuration.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ pub const NODES_AS: u32 = 65001;
 pub const ROUTERS_AS: u32 = 65000;
 /// The links between router 2 and the nodes.
 const NODES6: &str = "fd00:2::/32";
-/// Seconds; BFD is what counts.
+/// BGP hold time in seconds. BFD detects failures much sooner.
 const HOLD_TIME: u32 = 9;
 /// How long BIRD may take until it answers.
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// Missed BFD packets after which a neighbour counts as gone.
 const MULTIPLIER: u32 = 3;
 
-/// A running BIRD; dropped, it is killed.
+/// A running BIRD. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Speaker {
     process: ProcessGroup,
@@ -72,7 +72,7 @@ impl Speaker {
         Ok(self.process.signal(signal)?)
     }
 
-    /// What `birdc` answers.
+    /// Runs `birdc` and returns its output.
     pub fn ask(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("birdc");
         command.arg("-s").arg(&self.control).args(arguments);
@@ -83,7 +83,7 @@ impl Speaker {
 /// The networks of the LACs and of the core.
 const SIDES: [&str; 2] = ["10.10.0.0/16", "0.0.0.0/0"];
 
-/// A router's own side, and the other's.
+/// Returns the prefix of a router's own side, then that of the other router's side.
 fn near_and_far(side: &Side) -> [&'static str; 2] {
     let [lacs, core] = SIDES;
     if side.number == 1 {
@@ -93,8 +93,8 @@ fn near_and_far(side: &Side) -> [&'static str; 2] {
     }
 }
 
-/// The configuration of a router. Unless they are apart, each offers the other's side with a longer path, as long as it has the link to
-/// the other router.
+/// Returns a router's BIRD configuration. If the routers are linked, each also announces the other's side
+/// with a longer AS path while that link is up.
 pub fn router(side: &Side) -> String {
     let Side { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
@@ -126,7 +126,7 @@ protocol bgp lns {{
     )
 }
 
-/// The same for FRR. The other's side is what the kernel has of it.
+/// Returns a router's FRR configuration. The route to the other side is redistributed from the kernel.
 pub fn router_of_frr(side: &Side) -> Configuration {
     let Side { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
@@ -173,7 +173,7 @@ router bgp {ROUTERS_AS}
     }
 }
 
-/// What router 2 has besides where there is IPv6: the nodes' prefixes for the core, and everything else for the nodes.
+/// Returns router 2's IPv6 configuration: it imports the nodes' prefixes and announces a default route.
 fn router6(number: u8) -> String {
     format!(
         r#"protocol static {{ ipv6; route ::/0 unreachable; }}

@@ -1,4 +1,5 @@
-//! A bed with its subscribers, on which scenarios play one after the other.
+//! The test fixture of the chaos scenarios: a lab with established sessions, and methods that inject a fault
+//! and measure its effect.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,51 +24,54 @@ use crate::node_config::USER;
 
 /// How long the sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long everything may take to give a sign of life: a LAC's full cycle of retransmissions and more.
+/// Timeout of the final liveness check. Longer than a LAC's full retransmission cycle.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
-/// How long the calls placed after an event may take: the longest that a client or a LAC waits, and more.
+/// How long the calls placed after a fault may take. Longer than any client or LAC timeout.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(70);
-/// The quiet seconds before an event, for comparison.
+/// Duration of the baseline measurement before a fault.
 const QUIET: Duration = Duration::from_secs(1);
-/// After an event everything is watched for so long at least.
+/// Minimum observation time after a fault.
 const WATCH: Duration = Duration::from_secs(3);
-/// The cluster may take so long to agree again.
+/// How long the cluster may take to settle after a fault.
 const AGREE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
-/// Subscribers who do not dial before an event.
+/// Subscribers in addition to the permanent ones. They dial only during faults.
 pub const EXTRA: u32 = 200;
 /// Sessions that ping every millisecond; the others do every second.
 const FAST_SESSIONS: u32 = 20;
 const FAST_INTERVAL_US: u64 = 1_000;
-/// The same where the standing checks capture every ping.
+/// The fast ping interval when the standing checks capture every ping.
 const METERED_INTERVAL_US: u64 = 10_000;
 const SLOW_INTERVAL_MS: u64 = 1_000;
-/// Slow pings a second that four cores bear beside all else; with more sessions they come less often.
+/// Maximum total rate of slow pings per second, which four cores can handle. With more sessions, the interval
+/// grows.
 const MAX_SLOW_RATE: u64 = 5_000;
-/// Sessions a second that come up at least.
+/// Lowest expected setup rate in sessions per second. It scales the dial timeout.
 const MIN_SETUP_RATE: u32 = 250;
-/// Unless told otherwise.
+/// Default of `--rounds`.
 pub const ROUNDS: u32 = 6;
 /// The default duration of the soak.
 pub const SOAK_SECONDS: u64 = 3600;
-/// Between two fresh HELLOs, and between two copies of one.
+/// Interval between new HELLOs. `HELLO_REPEAT_MS` is their retransmission interval.
 const HELLO_INTERVAL_MS: u64 = 10;
 const HELLO_REPEAT_MS: u64 = 50;
 
-/// How to play.
+/// Load and options of a chaos run.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub sessions: u32,
     pub tunnels: u32,
     pub seed: u64,
-    /// A power cut takes the disks too: the scenario must fail then, or it finds nothing.
+    /// Makes a power failure destroy the disks too. The scenario must then fail, which proves that it detects
+    /// losses.
     pub sabotage: bool,
-    /// The simulated LACs demand numbers in data messages.
+    /// Whether the simulated LACs require sequenced data messages.
     pub sequencing: bool,
 }
 
 impl Setting {
-    /// No more subscribers than can be looked at one by one, over tunnels enough that every node has some.
+    /// Limits the sessions so that each can be checked individually, with enough tunnels that every node owns
+    /// some.
     pub fn small(self) -> Self {
         Self {
             sessions: self.sessions.min(60),
@@ -76,19 +80,19 @@ impl Setting {
         }
     }
 
-    /// Between two pings of most sessions.
+    /// Returns the ping interval of all sessions except the fast ones.
     pub fn slow_interval(&self) -> Duration {
         let least = u64::from(self.sessions) * 1_000 / MAX_SLOW_RATE;
         Duration::from_millis(least.max(SLOW_INTERVAL_MS))
     }
 }
 
-/// See the module.
+/// A lab with its subscribers, on which scenarios run in sequence.
 #[derive(Debug)]
 pub struct Stage {
-    /// Goes first: it lives in a namespace of the bed.
+    /// Must be dropped before the lab, because it runs in one of the lab's namespaces.
     pub simulator: Simulator,
-    /// So does this one.
+    /// Must also be dropped before the lab.
     real: Option<RealClient>,
     /// Present during a scenario with RADIUS.
     pub checks: Option<Checks>,
@@ -96,13 +100,13 @@ pub struct Stage {
     pub bed: Bed,
     pub rng: StdRng,
     pub setting: Setting,
-    /// Failures that a scenario makes up by chance.
+    /// Number of failures in a randomized scenario.
     pub rounds: u32,
     /// For how long the soak causes faults.
     pub duration: Duration,
-    /// What was counted before the present scenario.
+    /// The simulator's counters at the start of the current scenario.
     before: Report,
-    /// How much every node had printed by then.
+    /// Offset up to which each node's log has been checked.
     printed: BTreeMap<u8, usize>,
     times: Times,
     notes: Vec<String>,
@@ -143,7 +147,7 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Dials whoever of the permanent subscribers is not in.
+    /// Dials the permanent subscribers that are not online.
     fn establish(&mut self) -> Result<()> {
         let all = u64::from(self.setting.sessions);
         let open = self.simulator.report()?.sessions_open;
@@ -158,7 +162,7 @@ impl Stage {
         Ok(())
     }
 
-    /// A scenario begins: everybody is in and probed.
+    /// Prepares a scenario: connects all subscribers, starts pings and HELLOs, and resets the measurements.
     pub fn begin(&mut self) -> Result<()> {
         self.begun = Instant::now();
         self.establish()?;
@@ -194,7 +198,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Unless one is in, or none is wanted.
+    /// Connects the real client, unless it is already connected or disabled.
     fn connect_real_client(&mut self) -> Result<()> {
         if let (None, Some(image)) = (&self.real, &self.image) {
             self.real = Some(RealClient::connect(
@@ -208,7 +212,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The real client hangs up and dials again as another user, with further options of pppd's.
+    /// Replaces the real client with one that dials as `user`, with extra pppd options.
     pub fn redial_as(&mut self, user: &str, options: &[&str]) -> Result<&RealClient> {
         self.real = None;
         let image = self.image.as_ref();
@@ -218,18 +222,17 @@ impl Stage {
         Ok(self.real.insert(client))
     }
 
-    /// The real client as it is.
     pub fn real_client(&self) -> Result<&RealClient> {
         let gone = || Error::Unmet("there is no real client".into());
         self.real.as_ref().ok_or_else(gone)
     }
 
-    /// It goes, and the next scenario dials anew.
+    /// Stops the real client. The next scenario connects a new one.
     pub fn dismiss_real_client(&mut self) {
         self.real = None;
     }
 
-    /// What the real client noticed; one that noticed something goes.
+    /// Checks the real client, and stops it if it was disturbed.
     fn ask_real_client(&mut self) -> Option<RealClientSaw> {
         let disturbance = self.real.as_ref()?.expect_undisturbed().err();
         let Some(disturbance) = disturbance else {
@@ -240,7 +243,7 @@ impl Stage {
         Some(RealClientSaw::Something)
     }
 
-    /// Does something to the nodes and measures what the subscribers see of it, a call on each tunnel right behind it.
+    /// Runs `action`, places one call per tunnel right after it, and measures the effect on subscribers.
     pub fn event(&mut self, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
         self.quiet()?;
         self.simulator.ask(&Command::Mark)?;
@@ -250,8 +253,8 @@ impl Stage {
         self.conclude()
     }
 
-    /// The same for something that lasts: it is observed for `time`, whatever has been answered by then, and the calls under
-    /// way go on into the next event.
+    /// Like [`Self::event`] for a persistent fault. Observes for exactly `time`, and leaves pending calls to
+    /// the next event.
     pub fn event_for(&mut self, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
         self.quiet()?;
         self.simulator.ask(&Command::Mark)?;
@@ -260,7 +263,7 @@ impl Stage {
         self.observe(time, time).map(drop)
     }
 
-    /// The same while calls arrive, `rate` a second for some seconds.
+    /// Like [`Self::event`], while `rate` calls per second arrive for a few seconds.
     pub fn event_under_load(&mut self, rate: f64, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
         self.quiet()?;
         self.simulator.dial_paced(EXTRA, rate)?;
@@ -271,8 +274,8 @@ impl Stage {
         self.conclude()
     }
 
-    /// The same where the simulator itself kills the process at a moment on one of the tunnels that the process owns, once
-    /// `provoke` has been done.
+    /// Like [`Self::event`], but the simulator kills `node`, `delay` after the `count`th occurrence of
+    /// `moment` on the node's tunnels. `provoke` starts the traffic that leads to it.
     pub fn event_at(
         &mut self,
         (moment, count, delay): (Moment, u64, Duration),
@@ -299,14 +302,14 @@ impl Stage {
         }
         self.simulator.ask(&Command::Watch { tunnels: None })?;
         if !self.is_cluster() {
-            // Nobody takes over: it has to come back itself.
+            // A standalone node has no failover, so restart it.
             self.bed.node(node)?.start()?;
         }
         self.observe(WATCH, SETTLE_TIMEOUT)?;
         self.conclude()
     }
 
-    /// What the gaps are while nothing happens.
+    /// Measures the data gaps without a fault, as a baseline.
     pub fn quiet(&mut self) -> Result<()> {
         self.simulator.ask(&Command::Mark)?;
         std::thread::sleep(QUIET);
@@ -316,7 +319,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Watches until all has answered and no call is under way, for a time between these, and takes the measurements.
+    /// Waits between `least` and `most` until all tunnels have answered and no call is pending, then records
+    /// the measurements.
     pub fn observe(&mut self, least: Duration, most: Duration) -> Result<SinceMark> {
         let begun = Instant::now();
         let report = loop {
@@ -336,9 +340,9 @@ impl Stage {
         Ok(since)
     }
 
-    /// The calls of an event have come up or failed by now, and hang up.
+    /// Waits until the event's calls have come up or failed, then hangs them up.
     pub fn conclude(&mut self) -> Result<()> {
-        // Between two of the calls that arrive nobody was waiting; the last one placed may still be.
+        // `observe` may have returned between two paced calls, so a call can still be pending.
         self.simulator.dial(0, None)?;
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         let mut pending = self.simulator.report()?.sessions_pending;
@@ -355,8 +359,8 @@ impl Stage {
         self.dismiss()
     }
 
-    /// No more calls; those of an event hang up. Calls that ride-through has discarded need this, because the simulated
-    /// LACs have no call timeout.
+    /// Stops dialling and hangs up the event's calls. Calls that ride-through has discarded need this,
+    /// because the simulated LACs have no call timeout.
     pub fn dismiss(&mut self) -> Result<()> {
         self.simulator.dial(0, None)?;
         self.simulator.ask(&Command::HangUp {
@@ -367,12 +371,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Says something that the verdict will show.
+    /// Adds a remark to the scenario's result.
     pub fn note(&mut self, what: String) {
         self.notes.push(what);
     }
 
-    /// Says something that must not be.
+    /// Records a violation, which fails the scenario.
     pub fn breach(&mut self, what: String) {
         self.broken.push(what);
     }
@@ -386,12 +390,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits up to `longest`, at random.
+    /// Sleeps for a random time of up to `longest`.
     pub fn sleep(&mut self, longest: Duration) {
         std::thread::sleep(longest.mul_f64(self.rng.random()));
     }
 
-    /// Whether there is a cluster, or a single node that must come back by itself.
+    /// Whether the lab has more than one node.
     pub fn is_cluster(&self) -> bool {
         self.bed.nodes.len() > 1
     }
@@ -418,7 +422,7 @@ impl Stage {
         }
     }
 
-    /// A node that owns the fewest groups and does not lead.
+    /// Returns the follower that owns the fewest groups.
     pub fn bystander(&self) -> Result<u8> {
         if !self.is_cluster() {
             return Ok(1);
@@ -431,7 +435,8 @@ impl Stage {
             .ok_or_else(|| Error::Unmet("all lead".into()))
     }
 
-    /// Starts whatever does not run and waits until all is as at the beginning: routes, and every node caught up.
+    /// Clears all faults, starts stopped nodes, and waits until the routes are back and every node has caught
+    /// up.
     pub fn restore(&mut self) -> Result<()> {
         self.bed.heal()?;
         for node in self.bed.nodes.values_mut() {
@@ -468,7 +473,7 @@ impl Stage {
         }
     }
 
-    /// Asks everybody and judges.
+    /// Checks all sessions, tunnels and logs, and returns the scenario's result.
     pub fn finish(&mut self, scenario: &str, outcome: Result<()>) -> Result<Verdict> {
         if let Err(error) = outcome {
             self.breach(error.to_string());
@@ -525,7 +530,7 @@ impl Stage {
         Ok(verdict)
     }
 
-    /// Ends all sessions of the simulated LACs, if there are standing checks.
+    /// Completes the standing checks, if any. This ends all sessions of the simulated LACs.
     fn finish_checks(&mut self) {
         let Some(mut checks) = self.checks.take() else {
             return;
@@ -539,7 +544,7 @@ impl Stage {
         self.broken.extend(panics);
     }
 
-    /// The panics that the nodes have printed since the last look.
+    /// Returns the panics that the nodes have logged since the last call.
     pub fn read_logs(&mut self) -> Vec<String> {
         let mut panics = Vec::new();
         for (id, node) in &self.bed.nodes {
@@ -551,7 +556,7 @@ impl Stage {
         panics
     }
 
-    /// Copies logs, configurations and what the subscribers said to a folder that stays.
+    /// Saves logs, configurations and the simulator's events and sessions to a persistent directory.
     fn keep_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
         let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
         let to = std::env::temp_dir().join(name);
@@ -569,11 +574,11 @@ impl Stage {
     }
 }
 
-/// A tunnel by its LAC's number and that LAC's own id of it.
+/// Returns the index of a tunnel's LAC and that LAC's tunnel ID.
 fn lac_and_id(tunnel: &TunnelInfo) -> Option<(u16, u16)> {
     let peer: SocketAddrV4 = tunnel.peer.parse().ok()?;
     let number = u32::from(*peer.ip()).checked_sub(u32::from(FIRST_LAC))?;
-    // In L2TPv3 it is the upper half.
+    // In L2TPv3, the simulator's tunnel ID is the upper 16 bits.
     let id = u16::try_from(tunnel.peer_tunnel_id).unwrap_or((tunnel.peer_tunnel_id >> 16) as u16);
     Some((u16::try_from(number).ok()?, id))
 }
@@ -585,7 +590,7 @@ fn difference(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BT
     since.filter(|(_, count)| *count > 0).collect()
 }
 
-/// Copies the plain files of a folder and of those below it.
+/// Copies the regular files of a directory recursively.
 fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -595,7 +600,7 @@ fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
         if kind.is_dir() {
             copy_folder(&entry.path(), &target)?;
         } else if kind.is_file() {
-            // A file that goes away meanwhile is a temporary one.
+            // Temporary files may disappear during the copy.
             let _ = fs::copy(entry.path(), target);
         }
     }

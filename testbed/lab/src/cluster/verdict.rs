@@ -1,4 +1,4 @@
-//! What the subscribers and LACs of a scenario say.
+//! The result of a chaos scenario as observed by subscribers and LACs, with its text and JSON output.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,29 +16,29 @@ pub struct Verdict {
     pub nodes: usize,
     /// Sessions established before the (last) event.
     pub sessions: u64,
-    /// Established sessions that ended without the subscriber's asking.
+    /// Established sessions that ended without the subscriber hanging up.
     pub sessions_lost: u64,
-    /// Established sessions on which a node negotiated anew.
+    /// Established sessions on which a node renegotiated PPP.
     pub sessions_renegotiated: u64,
     /// Tunnels on which a message is or was not acknowledged within a full cycle of retransmissions.
     pub control_channels_stuck: u64,
     /// Sessions that were given an address that another open session had.
     pub addresses_duplicated: u64,
-    /// Data messages with the number of an earlier one, or with none, where the LAC demands numbers.
+    /// Data messages with a duplicate or missing sequence number, on sequenced sessions.
     pub data_numbers_wrong: u64,
-    /// Open sessions whose LCP echo or whose ping is not answered in the end.
+    /// Open sessions that got no reply to the final LCP echo or ping.
     pub sessions_silent: u64,
-    /// Lines that the nodes had dialled themselves and that were dialled anew.
+    /// Site-to-site tunnels that were lost or redialled.
     pub lines_lost: u64,
-    /// Such on which PPP began anew.
+    /// Site-to-site tunnels that renegotiated PPP.
     pub lines_renegotiated: u64,
-    /// What the real client noticed; absent if there was none.
+    /// Whether the real client was disturbed. `None` without a real client.
     pub real_client: Option<RealClientSaw>,
-    /// Of the sessions that ping every millisecond: the longest time without an answer.
+    /// Each fast-pinging session's longest time without a reply.
     pub data_gap_ms: Spread,
-    /// The same in the quiet seconds before: what the machine does by itself.
+    /// Like `data_gap_ms`, but before the fault. It shows the machine's own jitter.
     pub quiet_gap_ms: Spread,
-    /// Of the sessions that ping every second.
+    /// Like `data_gap_ms`, for the sessions that ping every second.
     pub slow_gap_ms: Spread,
     /// Each tunnel's time from the event to the next answer to a HELLO.
     pub control_gap_ms: Spread,
@@ -46,22 +46,22 @@ pub struct Verdict {
     pub tunnels_unanswered: u64,
     /// Each tunnel's time from the event until a call placed after it was open.
     pub new_calls_ms: Spread,
-    /// Tunnels on which no such call came up.
+    /// Tunnels on which no new call came up after the event.
     pub tunnels_without_new_calls: u64,
     pub events: u64,
     pub calls_failed: u64,
     pub losses: BTreeMap<String, u64>,
     pub failures: BTreeMap<String, u64>,
-    /// What else is worth knowing.
+    /// Additional remarks.
     pub notes: Vec<String>,
     /// Violations that have no count of their own.
     pub broken: Vec<String>,
-    /// Data and logs of the nodes, kept because something is wrong.
+    /// Directory with the nodes' data and logs, if the scenario failed.
     pub evidence: Option<PathBuf>,
     pub seconds: f64,
 }
 
-/// What the xl2tpd and pppd in the guest noticed.
+/// Whether xl2tpd and pppd in the guest noticed a disturbance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RealClientSaw {
@@ -69,7 +69,7 @@ pub enum RealClientSaw {
     Something,
 }
 
-/// Median and longest of a number of times, milliseconds.
+/// Median and maximum of some durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Spread {
     pub median: f64,
@@ -105,7 +105,7 @@ pub struct Times {
 }
 
 impl Times {
-    /// Adds what was measured of one event.
+    /// Adds the measurements of one event.
     pub fn add(&mut self, event: &SinceMark) {
         self.events += 1;
         self.data.extend(&event.fast_gaps_ms);
@@ -133,12 +133,12 @@ impl Verdict {
         self.events = times.events;
     }
 
-    /// Whether nobody noticed anything.
+    /// Whether there were no violations.
     pub fn passed(&self) -> bool {
         self.violations().is_empty()
     }
 
-    /// What must not have happened but did.
+    /// Describes each violation.
     pub fn violations(&self) -> Vec<String> {
         let disturbed = u64::from(self.real_client == Some(RealClientSaw::Something));
         let counts = [
@@ -210,7 +210,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// All verdicts of a run: their sum first, where a program looks for the counts.
+/// The JSON output for several scenarios: the totals at the top level, then each result.
 #[derive(Debug, Serialize)]
 pub struct Summary<'a> {
     pub passed: bool,
@@ -244,7 +244,7 @@ impl<'a> Summary<'a> {
     }
 }
 
-/// A line a scenario, for people.
+/// Formats a table with one line per scenario.
 pub fn table(scenarios: &[Verdict]) -> String {
     let mut text = format!(
         "{:<18} {:>5} {:>6} {:>5} {:>5}  {:>15}  {:>15}  {:>15}\n",

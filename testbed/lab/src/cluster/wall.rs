@@ -1,16 +1,15 @@
-//! Packets that a host does not take, by the kernel's own routing rules: one direction of a link, or one protocol, fails while the
-//! link stays up and its other end sees nothing.
+//! Drops incoming packets with `ip rule`, so that one direction or protocol fails while the link stays up.
 
 use std::fmt;
 
 use super::error::Result;
 use crate::namespace::Namespace;
 
-/// Ours come first; the one for the host's own addresses, which the kernel puts there, moves behind them.
+/// Rule priorities. The drop rules must come first, so the kernel's `local` rule is moved after them.
 const OURS: u8 = 1;
 const OWN_ADDRESSES: u8 = 10;
 
-/// What is dropped.
+/// The traffic to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dropped {
     Everything,
@@ -20,7 +19,7 @@ pub enum Dropped {
 }
 
 impl Dropped {
-    /// As `ip rule` selects it. Between a node and its routers only BGP has this port.
+    /// Returns the selectors for `ip rule`. Between a node and its routers, only BGP uses port 179.
     fn selectors(self) -> &'static [&'static str] {
         match self {
             Self::Everything => &[""],
@@ -40,7 +39,7 @@ impl fmt::Display for Dropped {
     }
 }
 
-/// From here on the host drops this of what comes in by `device`.
+/// Starts dropping this traffic when it arrives on `device`.
 pub fn build(namespace: &Namespace, device: &str, dropped: Dropped) -> Result<()> {
     open(namespace)?;
     namespace.ip(&format!("rule add pref {OWN_ADDRESSES} lookup local"))?;
@@ -51,7 +50,7 @@ pub fn build(namespace: &Namespace, device: &str, dropped: Dropped) -> Result<()
     Ok(())
 }
 
-/// It takes everything again.
+/// Removes all drop rules.
 pub fn open(namespace: &Namespace) -> Result<()> {
     if !namespace.ip("rule show pref 0")?.contains("local") {
         namespace.ip("rule add pref 0 lookup local")?;

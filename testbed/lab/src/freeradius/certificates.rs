@@ -1,4 +1,5 @@
-//! Certificates as the scripts that come with FreeRADIUS make them: names in the subject alone, keys with a password.
+//! Generates RadSec certificates with FreeRADIUS's own scripts. They have names only in the subject, and
+//! encrypted keys.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,27 +11,27 @@ use holdfast_host::{Error, Result};
 
 use super::SHIPPED;
 
-/// Of all keys.
+/// The password of all private keys.
 pub const PASSWORD: &str = "whatever";
-/// In the server's certificate.
+/// The name in the server's certificate.
 pub const SERVER_NAME: &str = "Example Server Certificate";
 /// Where the package has the scripts.
 const SCRIPTS: &str = "usr/share/doc/freeradius/examples/certs";
 const NEEDED: &[(&str, &str)] = &[("openssl", "openssl"), ("make", "make")];
 
-/// What a client of the server needs.
+/// The port and files that a RadSec client needs.
 #[derive(Debug)]
 pub struct TlsFiles {
     pub port: u16,
     pub ca: PathBuf,
     pub certificate: PathBuf,
-    /// With its password still.
+    /// The client's key, encrypted with the password.
     pub key: PathBuf,
     folder: PathBuf,
 }
 
 impl TlsFiles {
-    /// The key as a program can use it that nobody gives a password.
+    /// Writes an unencrypted copy of the key and returns its path.
     pub fn without_password(&self) -> Result<PathBuf> {
         let plain = self.folder.join("client-plain.key");
         let password = format!("pass:{PASSWORD}");
@@ -43,7 +44,7 @@ impl TlsFiles {
     }
 }
 
-/// Runs the scripts in a folder below this one.
+/// Runs the scripts in a subdirectory of `folder`.
 pub(super) fn make(tree: &Path, folder: &Path, port: u16) -> Result<TlsFiles> {
     install_missing(NEEDED)?;
     let certificates = folder.join("certs");
@@ -65,13 +66,13 @@ pub(super) fn make(tree: &Path, folder: &Path, port: u16) -> Result<TlsFiles> {
     })
 }
 
-/// Copies a folder, following links.
+/// Copies a directory, following symbolic links.
 pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).map_err(|source| Error::io(to, source))?;
     run(Command::new("cp").arg("-rL").arg(from.join(".")).arg(to)).map(drop)
 }
 
-/// A listener for RadSec, whose requests the server's own site answers.
+/// Returns the configuration of a RadSec listener for the default virtual server.
 pub(super) fn site(files: &TlsFiles) -> String {
     let (folder, port) = (files.folder.display(), files.port);
     format!(

@@ -1,16 +1,16 @@
-//! The configuration of a server that knows the users of a file, and what else it may be given to do.
+//! Generates `radiusd.conf` for a server with a `users` file and optional extra sections.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
 
 use super::SECRET;
 
-/// Further lines, by the section in which they stand.
+/// Extra configuration lines, by section.
 #[derive(Debug, Default)]
 pub(super) struct More {
     pub(super) modules: String,
     pub(super) policies: String,
-    /// Beside the server's own site.
+    /// Top-level lines, outside the default virtual server.
     pub(super) sites: String,
     pub(super) preacct: String,
     pub(super) accounting: String,
@@ -18,8 +18,8 @@ pub(super) struct More {
     pub(super) post_auth: String,
 }
 
-/// The whole `radiusd.conf`, hence the length. No proxying, no database: users of a file, PAP, CHAP and MS-CHAPv2. This version of
-/// FreeRADIUS signs replies with Message-Authenticator only when it is told to.
+/// Returns the whole `radiusd.conf`: a `users` file with PAP, CHAP and MS-CHAPv2, without proxying or a
+/// database. This FreeRADIUS version adds a Message-Authenticator to replies only if configured to.
 pub(super) fn configuration(
     tree: &Path,
     folder: &Path,

@@ -10,10 +10,10 @@ use holdfast_host::{Error, Result};
 use super::SHIPPED;
 use super::configuration::More;
 
-/// Who is in the database.
+/// The condition that selects the database's users.
 const USERS: &str = "&User-Name =~ /^q/";
 
-/// Writes its files, and says what the configuration is to have of it.
+/// Writes the schema and query files, and returns the configuration that uses them.
 pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result<More> {
     let shipped = tree.join(SHIPPED);
     let read = |path: &str| {
@@ -50,7 +50,8 @@ pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result
     })
 }
 
-/// The query that looks at open sessions once more asks for a group's name instead of the user's, and finds none. An empty one is passed over.
+/// Removes `simul_verify_query`, which wrongly searches by group name instead of user name and finds no
+/// session. FreeRADIUS skips the step without it.
 fn without_verification(queries: &str) -> String {
     let Some(start) = queries.find("\nsimul_verify_query") else {
         return queries.to_owned();
@@ -61,7 +62,7 @@ fn without_verification(queries: &str) -> String {
     [&queries[..start], &queries[end..]].concat()
 }
 
-/// The query for a free address lacks an AND for SQLite.
+/// Fixes the SQLite query for a free address, which lacks an AND.
 fn with_its_and(queries: &str) -> String {
     queries.replace(
         "'%{control:${pool_name}}' \\\n\texpiry_time",

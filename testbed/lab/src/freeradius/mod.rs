@@ -24,10 +24,10 @@ use configuration::More;
 
 pub use certificates::{SERVER_NAME, TlsFiles};
 
-/// What it shares with its clients.
+/// The RADIUS shared secret.
 pub const SECRET: &str = "lab-s3cret";
 
-/// The server, its configuration, its programs for tests, and what of their libraries a machine may lack.
+/// The server, its configuration, its test tools, and the libraries that the host may lack.
 const PACKAGES: &[&str] = &[
     "freeradius",
     "freeradius-config",
@@ -39,7 +39,7 @@ const PACKAGES: &[&str] = &[
     "libpcre3",
     "libpcap0.8",
 ];
-/// Where its configuration lies in the packages.
+/// Path of the default configuration within the packages.
 const SHIPPED: &str = "etc/freeradius/3.0";
 const READY: &str = "Ready to process requests";
 /// For authentication and for accounting.
@@ -47,7 +47,7 @@ const USUAL_PORTS: (u16, u16) = (1812, 1813);
 const START_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
-/// By attribute, what a record says; the last instance of each.
+/// An accounting record as attribute names and values. A repeated attribute keeps its last value.
 pub type Record = BTreeMap<String, String>;
 
 /// A running server; killed when dropped.
@@ -60,25 +60,26 @@ pub struct FreeRadius {
 }
 
 impl FreeRadius {
-    /// Starts one that knows the users of a `users` file.
+    /// Starts a server on free loopback ports. `users` is the text of its `users` file.
     pub fn start(users: &str) -> Result<Self> {
         Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, |_, _| {
             Ok(More::default())
         })
     }
 
-    /// Starts one on a namespace's loopback, at the usual ports.
+    /// Starts a server on a namespace's loopback, on the standard ports.
     pub fn start_in(namespace: &Namespace, users: &str) -> Result<Self> {
         Self::start_on(namespace, Ipv4Addr::LOCALHOST, users)
     }
 
-    /// Starts one at an address of a namespace, at the usual ports, for whoever knows the secret.
+    /// Starts a server on `address` in a namespace, on the standard ports. It accepts any client with the
+    /// secret.
     pub fn start_on(namespace: &Namespace, address: Ipv4Addr, users: &str) -> Result<Self> {
         let more = |_: &Path, _: &Path| Ok(More::default());
         Self::start_at(Some(namespace), (address, USUAL_PORTS), users, more)
     }
 
-    /// The same, and takes unsigned requests from this old client too.
+    /// Like [`Self::start_on`], but also accepts requests without a Message-Authenticator from `client`.
     pub fn start_beside(
         namespace: &Namespace,
         address: Ipv4Addr,
@@ -97,14 +98,14 @@ impl FreeRadius {
         Self::start_at(Some(namespace), (address, USUAL_PORTS), users, more)
     }
 
-    /// The same with a database: it keeps the accounting of users whose names begin with `q`, counts their sessions, and leases them these
-    /// addresses as the pool `sql`.
+    /// Like [`Self::start_in`], with an SQL database for users whose names begin with `q`. It stores their
+    /// accounting, counts their sessions, and leases them addresses from `leases` as the pool `sql`.
     pub fn start_with_database(namespace: &Namespace, users: &str, leases: &[Ipv4Addr]) -> Result<Self> {
         let more = |tree: &Path, folder: &Path| database::prepare(tree, folder, leases);
         Self::start_at(Some(namespace), (Ipv4Addr::LOCALHOST, USUAL_PORTS), users, more)
     }
 
-    /// Starts one that is reached by TLS too, with the certificates that its own scripts make.
+    /// Starts a server that also listens for RadSec, with certificates from FreeRADIUS's own scripts.
     pub fn start_with_tls(users: &str) -> Result<(Self, TlsFiles)> {
         let port = holdfast_host::port::unused_port().map_err(|source| Error::io("FreeRADIUS", source))?;
         let mut files = None;
@@ -126,14 +127,15 @@ impl FreeRadius {
         Ok((server, files))
     }
 
-    /// Starts one that has a session of `ada` ended as soon as it hears of its Start, by a Disconnect-Request to this port. `lines` go into
-    /// `pre-proxy` of the site that makes it.
+    /// Starts a server that sends a Disconnect-Request to `coa_port` for each accounting Start of the user
+    /// `ada`. `lines` go into `pre-proxy` of the originating virtual server.
     pub fn start_with_orders(users: &str, coa_port: u16, lines: &str) -> Result<Self> {
         let more = |_: &Path, _: &Path| Ok(orders::orders(coa_port, lines));
         Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, more)
     }
 
-    /// Starts one with the configuration that Debian ships, but for ports and folders. `lines` go into `post-auth` of its site.
+    /// Starts a server with Debian's default configuration, except for ports and directories. `lines` go into
+    /// its `post-auth` section.
     pub fn start_as_shipped(users: &str, lines: &str) -> Result<Self> {
         let io = |source| Error::io("FreeRADIUS", source);
         let (tree, folder) = (
@@ -205,22 +207,21 @@ impl FreeRadius {
         }
     }
 
-    /// Sends it a signal.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         self.process.signal(signal)
     }
 
-    /// What it has printed.
+    /// Returns the server's output.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
-    /// Every request that it took, as its own dictionary names the attributes.
+    /// Returns the detail log of all Access-Requests, with FreeRADIUS's attribute names.
     pub fn requests(&self) -> String {
         fs::read_to_string(self.folder.path().join("requests")).unwrap_or_default()
     }
 
-    /// Every accounting record that it took, repetitions included.
+    /// Returns all accounting records received, including retransmissions.
     pub fn accounting(&self) -> Vec<Record> {
         let text = self.records();
         // The server may be in the middle of writing the last record.
@@ -236,7 +237,7 @@ impl FreeRadius {
             .collect()
     }
 
-    /// The same as it wrote them.
+    /// Returns the unparsed accounting detail log.
     pub fn records(&self) -> String {
         fs::read_to_string(self.folder.path().join("records")).unwrap_or_default()
     }
@@ -247,7 +248,8 @@ fn unused_ports() -> Result<(u16, u16)> {
     Ok((port()?, port()?))
 }
 
-/// `radclient`, with its libraries and dictionaries; what it sends is read from its standard input.
+/// Returns a `radclient` command with its libraries and dictionaries. It reads the attributes to send from
+/// standard input.
 pub fn radclient(namespace: Option<&Namespace>) -> Result<Command> {
     Ok(program(&unpacked()?, "usr/bin/radclient", namespace))
 }
@@ -273,7 +275,7 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
     command
 }
 
-/// The packages' tree, made if the cache lacks it.
+/// Returns the directory of the unpacked packages, downloading them if needed.
 fn unpacked() -> Result<PathBuf> {
     apt::unpacked("freeradius-server", PACKAGES)
 }

@@ -1,4 +1,4 @@
-//! Orders of the server's own, by a site made after the `originate-coa` that it ships.
+//! Configures FreeRADIUS to send Disconnect requests, based on its `originate-coa` example.
 
 use super::SECRET;
 use super::configuration::More;

@@ -1,5 +1,6 @@
-//! The configuration that Debian ships, with the links that its installation makes. Changed are ports, addresses, folders, and the certificate,
-//! which a machine without the package `ssl-cert` lacks.
+//! Sets up Debian's default FreeRADIUS configuration, with the symbolic links that an installation creates.
+//! Changes the ports, addresses, directories and secret, and the certificate, which is missing without the
+//! package `ssl-cert`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -41,7 +42,7 @@ const MODULES: &[&str] = &[
     "unpack",
     "utf8",
 ];
-/// What the shipped `clients.conf` shares with this host.
+/// The secret for localhost in the default `clients.conf`.
 const SHIPPED_SECRET: &str = "testing123";
 
 pub(super) fn prepare(
@@ -93,7 +94,7 @@ pub(super) fn prepare(
     let (auth, acct) = (format!("port = {auth_port}"), format!("port = {acct_port}"));
     let site = folder.join("sites-available/default");
     let text = fs::read_to_string(&site).map_err(|source| Error::io(&site, source))?;
-    // A section each for IPv4 and IPv6, of which the kinds take turns.
+    // The `listen` sections alternate between authentication and accounting, for IPv4 and then IPv6.
     let mut ports = [&auth, &acct].into_iter().cycle();
     let text: String = text
         .split_inclusive('\n')

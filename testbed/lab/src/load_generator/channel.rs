@@ -1,7 +1,9 @@
-//! The simulator's own reliable control channel (RFC 2661 §5.8): window, go-back retransmission, order.
+//! The load generator's reliable control channel (RFC 2661 §5.8): send window, go-back-N retransmission and
+//! in-order delivery.
 //!
-//! Deliberately plain and apart from the server's: no slow start, and a timeout sends everything outstanding
-//! again. It works on bodies; the header is put before them when they leave, with the Nr of that moment.
+//! It is deliberately simple and independent of the server's implementation: there is no slow start, and a
+//! timeout retransmits all unacknowledged messages. The queue holds message bodies. The header is added at
+//! transmission, with the current Nr.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,29 +12,29 @@ use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader, ControlPacket
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// Times that the timer runs out until the peer counts as dead: 1 + 2 + 4 + 8 + 16 s, the full cycle.
+/// Consecutive timeouts after which the peer is declared dead. The full cycle is 1 + 2 + 4 + 8 + 16 s.
 const MAX_TIMEOUTS: u32 = 5;
 const FIRST_RETRANSMISSION: Duration = Duration::from_secs(1);
 const LONGEST_RETRANSMISSION: Duration = Duration::from_secs(16);
-/// The same cycle for a channel that repeats at a steady pace.
+/// Time until the peer is declared dead, for a channel with a fixed retransmission interval.
 const FULL_CYCLE: Duration = Duration::from_secs(31);
-/// Messages from the future that are kept.
+/// Limit on buffered out-of-order messages.
 const MAX_EARLY: u16 = 64;
 
-/// A message on its way to the peer.
+/// A message queued for the peer.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    /// The peer's session, for the header.
+    /// The peer's session ID, for the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
-    /// The caller's mark, handed back when the message leaves first and when it is acknowledged.
+    /// Returned to the caller when the message is first sent and when it is acknowledged.
     pub tag: Tag,
 }
 
 impl Outgoing {
     /// Encodes `message` for the peer's session, if it concerns one.
     pub fn new(message: &Message, session: Option<SessionId>, tag: Tag) -> Self {
-        // What the header holds is known only when the message leaves; the body does not depend on it.
+        // The header fields are known only at transmission, and the body does not depend on them.
         let placeholder = ControlHeader {
             tunnel: None,
             session,
@@ -44,7 +46,7 @@ impl Outgoing {
     }
 }
 
-/// What a message is about, for those who wait for it to leave or arrive.
+/// Identifies a message, so that the caller can track its transmission and acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tag {
     Plain,
@@ -57,50 +59,50 @@ pub enum Tag {
     Clear,
 }
 
-/// A message from the peer, in order.
+/// A message from the peer, delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incoming {
-    /// Our session, from the header.
+    /// The local session ID from the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
 }
 
-/// A datagram that leaves, and what is in it if it leaves for the first time.
+/// A datagram to send. `first` holds the message's tag on its first transmission.
 #[derive(Clone, Debug)]
 pub struct Departure {
     pub octets: Vec<u8>,
     pub first: Option<Tag>,
-    /// It is a HELLO, whether for the first time or again.
+    /// Whether the message is a HELLO, including a retransmitted one.
     pub hello: bool,
 }
 
-/// The full cycle of retransmissions ran out.
+/// The peer acknowledged nothing during a full retransmission cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerDead;
 
 /// One end of a reliable control channel.
 #[derive(Debug)]
 pub struct Channel {
-    /// The peer's id of the tunnel, for the header; `None` until it is learnt.
+    /// The peer's tunnel ID, for the header. `None` until the peer has assigned it.
     pub peer: Option<TunnelId>,
-    /// Messages that the peer takes at once.
+    /// The peer's receive window, in messages.
     pub peer_window: u16,
-    /// Not acknowledged yet, the oldest first; the first of them carries `oldest`.
+    /// Unacknowledged messages, oldest first. The Ns of the first one is `oldest`.
     queue: VecDeque<Outgoing>,
     oldest: u16,
-    /// Of the queue: how many have left at least once, and which one leaves next.
+    /// Number of queued messages sent at least once. `next` is the index of the next message to send.
     sent: usize,
     next: usize,
     timeouts: u32,
     deadline: Option<Duration>,
-    /// Between two copies of a message, always; absent: 1, 2, 4, 8 and 16 s.
+    /// Fixed retransmission interval. `None` means backoff of 1, 2, 4, 8 and 16 s.
     repeat: Option<Duration>,
     expected: u16,
     early: BTreeMap<u16, Incoming>,
     acknowledgement_due: bool,
-    /// Since when the oldest message waits for its acknowledgement.
+    /// Time since which the oldest message has been waiting for its acknowledgement.
     unanswered_since: Option<Duration>,
-    /// Messages sent again.
+    /// Number of retransmissions.
     pub retransmitted: u64,
 }
 
@@ -108,7 +110,7 @@ impl Channel {
     pub fn new() -> Self {
         Self {
             peer: None,
-            // RFC 2661 §4.4.3: a peer that names no window takes four.
+            // RFC 2661 §4.4.3: the default receive window is four.
             peer_window: 4,
             queue: VecDeque::new(),
             oldest: 0,
@@ -130,7 +132,7 @@ impl Channel {
         self.queue.push_back(message);
     }
 
-    /// From here on repeats every `repeat` what is not acknowledged; the full cycle takes as long as before.
+    /// Sets a fixed retransmission interval. The time until the peer is declared dead does not change.
     pub fn set_repeat(&mut self, repeat: Option<Duration>) {
         self.repeat = repeat;
     }
@@ -140,18 +142,18 @@ impl Channel {
         self.queue.is_empty()
     }
 
-    /// Since when nothing of what was sent has been acknowledged.
+    /// Returns the time since which the channel has been waiting for an acknowledgement.
     pub fn unanswered_since(&self) -> Option<Duration> {
         self.unanswered_since
     }
 
-    /// When `handle_timeout` wants to be called.
+    /// Returns when to call `handle_timeout` next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.deadline
     }
 
-    /// Takes a datagram of the peer. `acknowledged` gets the tags of messages that are now acknowledged,
-    /// `deliver` the messages whose turn has come.
+    /// Processes a datagram from the peer. Appends the tags of newly acknowledged messages to `acknowledged`,
+    /// and in-order messages to `deliver`.
     pub fn handle_input(
         &mut self,
         now: Duration,
@@ -183,12 +185,12 @@ impl Channel {
                     self.early.insert(packet.header.ns, message);
                 }
             }
-            // An old one: our acknowledgement was lost or is late.
+            // A duplicate: our acknowledgement was lost or delayed.
             0x8000.. => self.acknowledgement_due = true,
         }
     }
 
-    /// Sends everything outstanding again, or finds the peer dead.
+    /// Schedules all unacknowledged messages for retransmission, or declares the peer dead.
     pub fn handle_timeout(&mut self, now: Duration) -> Result<(), PeerDead> {
         if self.deadline.is_none_or(|deadline| deadline > now) {
             return Ok(());
@@ -207,7 +209,7 @@ impl Channel {
         Ok(())
     }
 
-    /// The next datagram to send: a message within the window, or the acknowledgement that is due.
+    /// Returns the next datagram to send: a message within the window, or a pending acknowledgement.
     pub fn poll_transmit(&mut self, now: Duration) -> Option<Departure> {
         let open = usize::from(self.peer_window).min(self.queue.len());
         if self.next < open {
@@ -232,7 +234,7 @@ impl Channel {
         if !std::mem::take(&mut self.acknowledgement_due) {
             return None;
         }
-        // A ZLB carries the next number and does not use it up.
+        // A ZLB carries the next Ns without consuming it.
         let ns = self.oldest.wrapping_add(self.sent as u16);
         Some(Departure {
             octets: self.header(None, ns).encode(0).to_vec(),

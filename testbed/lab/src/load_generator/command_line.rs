@@ -1,4 +1,5 @@
-//! The simulator as a program: told what to do line by line, or left to dial, wait and report.
+//! The `simulate` command. It either reads commands line by line, or sets up calls, waits and prints a
+//! report.
 
 use std::error::Error;
 use std::io;
@@ -33,7 +34,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Runs until the input ends or the stay is over. Exit code 1 if a session failed, was lost or renegotiated.
+    /// Runs until the input ends or `--stay` has elapsed. The exit code is 1 if a session failed, was lost or
+    /// renegotiated.
     pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
         if self.commands {
             let input = io::stdin().as_fd().try_clone_to_owned()?;

@@ -1,7 +1,8 @@
-//! Runs a fleet on real sockets and a real clock, told what to do over a control port.
+//! The load generator's event loop: runs a [`Fleet`] with real sockets and a real clock, and reads commands
+//! from a control port.
 //!
-//! One thread, one `poll`: the control port, one UDP socket a LAC. After every datagram what it caused is sent and
-//! the armed triggers are looked at, so that a kill comes right behind the moment it waits for.
+//! One thread polls the control port and one UDP socket per LAC. After each datagram it sends the replies and
+//! checks the armed triggers, so that a kill immediately follows the event that triggers it.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -21,16 +22,15 @@ use super::plan::Plan;
 use super::protocol::{Answer, Command, Event, Line, Moment, Report};
 use super::{garbage, hex};
 
-/// Socket buffers asked for; without privileges the kernel's own limit holds.
+/// Requested socket buffer size. Without privileges, the kernel's limit applies.
 const BUFFER: usize = 16 << 20;
-/// Datagrams taken from one socket before the others have their turn.
+/// Maximum number of datagrams read from one socket before the next socket is served.
 const BATCH: usize = 64;
-/// The largest datagram.
 const MAX_DATAGRAM: usize = 65_535;
-/// Commands longer than this end the simulator: something else is talking.
+/// A longer line cannot be a real command, so it stops the simulator.
 const MAX_LINE: usize = 1 << 20;
 
-/// Where commands come from and lines go.
+/// The streams on which the simulator reads commands and writes replies and events.
 #[derive(Debug)]
 pub struct ControlPort {
     input: File,
@@ -47,7 +47,7 @@ impl ControlPort {
         }
     }
 
-    /// The next whole line; waits for it.
+    /// Blocks until a complete line has arrived and returns it.
     pub fn read_line(&mut self) -> io::Result<Option<String>> {
         loop {
             if let Some(line) = self.take_line() {
@@ -59,7 +59,7 @@ impl ControlPort {
         }
     }
 
-    /// Reads what is there; `false` at the end of the input.
+    /// Reads the available input into the buffer. Returns `false` at the end of the input.
     fn fill(&mut self) -> io::Result<bool> {
         let mut chunk = [0; 4096];
         let count = self.input.read(&mut chunk)?;
@@ -86,22 +86,22 @@ impl ControlPort {
     }
 }
 
-/// A moment that is waited for.
+/// Fires after a protocol event has occurred a given number of times, and optionally kills a process.
 #[derive(Debug)]
 struct Trigger {
     moment: Moment,
-    /// The count at which it fires.
+    /// Event count at which the delay starts.
     at: u64,
     delay: Duration,
     kill: Option<i32>,
-    /// Set once the moment has come.
+    /// Time at which to fire. Set when the count is reached.
     due: Option<Duration>,
 }
 
-/// A datagram on its way from the LNS to a LAC.
+/// A datagram from the LNS: LAC index, source address and payload.
 type Arrival = (u16, SocketAddr, Vec<u8>);
 
-/// A fleet, its sockets and its clock.
+/// Connects a [`Fleet`] to its sockets and the clock.
 #[derive(Debug)]
 pub struct Driver {
     fleet: Fleet,
@@ -115,7 +115,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Binds the LACs' sockets and tells that they are ready.
+    /// Binds the LACs' sockets and emits the `Ready` event.
     pub fn new(plan: Plan, port: ControlPort) -> io::Result<Self> {
         let sockets = (0..plan.lacs)
             .map(|lac| bind(plan.source(lac), plan.is_over_ip()))
@@ -123,7 +123,7 @@ impl Driver {
         Self::with_sockets(plan, port, sockets)
     }
 
-    /// As [`Self::new`], with sockets that are bound already: one a LAC, none of them blocking.
+    /// Like [`Self::new`], but takes one bound, non-blocking socket per LAC.
     pub fn with_sockets(plan: Plan, mut port: ControlPort, sockets: Vec<UdpSocket>) -> io::Result<Self> {
         let sources = sockets
             .iter()
@@ -142,7 +142,7 @@ impl Driver {
         })
     }
 
-    /// Works until told to quit or until the control port is closed.
+    /// Runs until a `Quit` command arrives or the control port is closed.
     pub fn run(&mut self) -> io::Result<()> {
         let mut buffer = vec![0; MAX_DATAGRAM];
         while !self.quit {
@@ -174,7 +174,7 @@ impl Driver {
         self.fleet.handle_timeout(now);
     }
 
-    /// Sends what is to be sent, fires the triggers whose moment has come, tells what there is to tell.
+    /// Sends pending datagrams, fires due triggers and writes pending events.
     fn settle(&mut self) -> io::Result<()> {
         let now = self.now();
         while let Some(transmit) = self.fleet.poll_transmit() {
@@ -203,7 +203,7 @@ impl Driver {
         for trigger in fired {
             if let Some(pid) = trigger.kill {
                 self.fleet.mark(now);
-                // Gone already: then the moment came too late to matter.
+                // It does not matter if the process has already exited.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
@@ -215,7 +215,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Waits for the control port or a socket; whether the port is readable, and the LACs that are.
+    /// Waits for input. Returns whether the control port is readable, and the LACs whose sockets are
+    /// readable.
     fn wait(&self) -> io::Result<(bool, Vec<u16>)> {
         let mut descriptors = vec![PollFd::new(self.port.input.as_fd(), PollFlags::POLLIN)];
         descriptors.extend(
@@ -223,7 +224,8 @@ impl Driver {
                 .iter()
                 .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)),
         );
-        // Finer than poll's milliseconds: pings may be one apart, a trigger's delay less.
+        // `poll` has only millisecond resolution. Pings may be 1 ms apart, and a trigger's delay may be
+        // shorter.
         match ppoll(&mut descriptors, self.timeout(), None) {
             Ok(_) => {}
             Err(nix::errno::Errno::EINTR) => return Ok((false, Vec::new())),
@@ -248,7 +250,7 @@ impl Driver {
             .flatten()
             .min();
         let left = next?.saturating_sub(now);
-        // A trigger's delay is finer than the scheduler wakes us: do not sleep through it.
+        // Busy-wait just before a trigger, because the scheduler's wake-ups are too imprecise.
         let soon = triggers.is_some() && left < Duration::from_millis(2);
         Some(TimeSpec::from_duration(if soon { Duration::ZERO } else { left }))
     }
@@ -258,7 +260,7 @@ impl Driver {
             let (len, from) = match self.sockets[usize::from(lac)].recv_from(buffer) {
                 Ok(received) => received,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // The LNS is away for a moment and its kernel says so.
+                // ICMP Port Unreachable while the LNS is briefly down.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => continue,
                 Err(error) => return Err(error),
             };
@@ -403,12 +405,12 @@ impl Driver {
     }
 }
 
-/// Zero stands for none.
+/// Converts milliseconds to a duration. Zero becomes `None`.
 fn millis(time: u64) -> Option<Duration> {
     (time > 0).then(|| Duration::from_millis(time))
 }
 
-/// Sends; what the kernel has no room for is lost, as on any network.
+/// Sends a datagram. A full socket buffer is treated as packet loss.
 fn send(sockets: &[UdpSocket], transmit: &Transmit) {
     let _ = sockets[usize::from(transmit.lac)].send_to(&transmit.octets, transmit.to);
 }

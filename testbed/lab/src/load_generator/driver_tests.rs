@@ -1,4 +1,4 @@
-//! A simulator on real sockets against the tiny LNS on one of its own.
+//! Tests the load generator against `TinyLns` over real sockets.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::{Command, Event, HangUp, Moment, Plan, SessionState, Simulator};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The tiny LNS on a thread, until dropped.
+/// Runs a `TinyLns` on a thread until dropped.
 struct Lns {
     address: SocketAddr,
     stop: Arc<AtomicBool>,
@@ -24,7 +24,7 @@ impl Lns {
     fn start() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-        // Without privileges the default has to do.
+        // Without privileges, the default buffer size remains.
         let _ = setsockopt(&socket, sockopt::RcvBufForce, &(32 << 20));
         let address = socket.local_addr().unwrap();
         let stop = Arc::new(AtomicBool::new(false));
@@ -114,7 +114,8 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
 mod long {
     use super::*;
 
-    /// Not a test of ours but of the simulator's own limits: `cargo test --release -- --ignored --nocapture ceiling`.
+    /// Measures the limits of the simulator itself, without Holdfast: `cargo test --release -- --ignored
+    /// --nocapture ceiling`.
     #[test]
     #[ignore = "slow: run by test --long"]
     fn ceiling_of_the_simulator_itself() {

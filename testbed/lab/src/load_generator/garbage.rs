@@ -1,7 +1,7 @@
-//! Datagrams that no LNS can make sense of, for a flood of them.
+//! Generates malformed L2TP datagrams for flood tests.
 //!
-//! None is addressed to a live tunnel: what a broken message does to its own tunnel is decided by the RFC, and
-//! nobody's session may suffer from the rest.
+//! None is addressed to an established tunnel, because the RFC decides how a malformed message affects its
+//! own tunnel. These datagrams must therefore not affect any session.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -12,7 +12,7 @@ const SCCRQ: [u8; 20] = [
     0x80, 8, 0, 0, 0, 0, 0, 1, // Message Type 1
 ];
 
-/// Endless garbage from a seed.
+/// Returns an endless, deterministic sequence of malformed datagrams.
 pub fn datagrams(seed: u64) -> impl Iterator<Item = Vec<u8>> {
     let mut rng = StdRng::seed_from_u64(seed);
     std::iter::from_fn(move || Some(datagram(&mut rng)))
@@ -29,11 +29,11 @@ fn datagram(rng: &mut StdRng) -> Vec<u8> {
         2 => octets[3] = rng.random_range(21..=255),
         // An AVP with an impossible length.
         3 => octets[13] = rng.random_range(0..6),
-        // An SCCRQ that lacks everything it must have.
+        // An SCCRQ without its mandatory AVPs.
         4 => {}
-        // A message that only a live tunnel may have, without one.
+        // A message type that requires a tunnel, but with tunnel ID 0.
         5 => octets[19] = [2, 3, 6, 10, 12, 14, 200][rng.random_range(0..7)],
-        // Noise behind a header that says data for nobody.
+        // A data message for tunnel 0 and session 0, with a random payload.
         _ => {
             octets = vec![0, 2, 0, 0, 0, 0];
             octets.extend((0..rng.random_range(0..64)).map(|_| rng.random::<u8>()));

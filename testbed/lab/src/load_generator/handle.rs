@@ -1,4 +1,4 @@
-//! The other end of a simulator's control port: starts one, as a process or as a thread, and talks to it.
+//! Client of the load generator: starts a simulator as a process or thread, and sends it commands.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -16,12 +16,12 @@ use super::driver::{ControlPort, Driver};
 use super::plan::Plan;
 use super::protocol::{Answer, Checked, Command, Event, Line, Moment, Report, Session};
 
-/// How long a command may go without an answer: a busy simulator answers within one turn of its loop.
+/// Timeout for the reply to a command. Even a busy simulator replies within one iteration of its event loop.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a condition is looked at.
+/// Minimum interval between two reports while waiting for a condition.
 const POLL: Duration = Duration::from_millis(20);
-/// ... and so many times as long as the answer took in between: a hundred thousand sessions are long to count, and who counts
-/// them does not answer the LNS.
+/// The pause after a report is at least this multiple of the time that the report took. A report on 100,000
+/// sessions is slow, and the simulator does not respond to the LNS meanwhile.
 const PAUSE: u32 = 50;
 
 /// Why a simulator could not be used.
@@ -53,16 +53,16 @@ pub struct Simulator {
 }
 
 impl Simulator {
-    /// Starts a simulator as a process of its own: `program` is `holdfast-testbed`.
+    /// Starts a simulator in a child process. `program` is the `holdfast-testbed` binary.
     pub fn spawn(program: &Path, plan: &Plan) -> Result<Self, Error> {
         Self::spawn_by(std::process::Command::new(program), plan)
     }
 
-    /// As [`Self::spawn`], by a command that becomes `holdfast-testbed` somewhere else.
+    /// Like [`Self::spawn`], but takes a command that runs `holdfast-testbed`, for example in a namespace.
     pub fn spawn_by(mut command: std::process::Command, plan: &Plan) -> Result<Self, Error> {
         let mut child = command
             .args(["simulate", "--commands"])
-            // An interrupt typed at the terminal is for whoever started it.
+            // Ctrl-C at the terminal must reach only the parent process.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -72,12 +72,12 @@ impl Simulator {
         Self::connect(Some(child), input.into(), output.into(), plan)
     }
 
-    /// Starts a simulator as a thread of this process, for tests that have no program at hand.
+    /// Starts a simulator on a thread, for tests that do not have the testbed binary.
     pub fn start_thread(plan: &Plan) -> Result<Self, Error> {
         Self::start_thread_as(plan, serve)
     }
 
-    /// As [`Self::start_thread`], on sockets that are bound already: one a LAC, none of them blocking.
+    /// Like [`Self::start_thread`], but takes one bound, non-blocking socket per LAC.
     pub fn start_thread_on(plan: &Plan, sockets: Vec<UdpSocket>) -> Result<Self, Error> {
         Self::start_thread_as(plan, |port| serve_on(port, sockets))
     }
@@ -126,7 +126,7 @@ impl Simulator {
         Ok(simulator)
     }
 
-    /// Gives a command and waits for its answer.
+    /// Sends a command and waits for its reply.
     pub fn ask(&mut self, command: &Command) -> Result<Answer, Error> {
         let mut text = serde_json::to_vec(command).expect("a command is plain data");
         text.push(b'\n');
@@ -195,7 +195,7 @@ impl Simulator {
         }
     }
 
-    /// Asks everything that is up for a sign of life within `within`.
+    /// Runs a liveness check of all established tunnels and sessions, with the timeout `within`.
     pub fn check(&mut self, within: Duration) -> Result<Checked, Error> {
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         self.ask(&Command::Check { within_ms })?;
@@ -254,7 +254,7 @@ impl Simulator {
         }
     }
 
-    /// Events that came unasked.
+    /// Removes and returns all queued events.
     pub fn take_events(&mut self) -> Vec<Event> {
         while let Ok(line) = self.lines.try_recv() {
             if let Line::Event(event) = line {
@@ -264,7 +264,7 @@ impl Simulator {
         self.events.drain(..).collect()
     }
 
-    /// The process, if it is one.
+    /// Returns the PID, or `None` if the simulator is a thread.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
@@ -279,7 +279,8 @@ impl Drop for Simulator {
     }
 }
 
-/// A simulator's whole life on a control port: the first line is the plan, the others are commands.
+/// Runs a simulator on a control port until it quits. The first line is the plan, and the following lines are
+/// commands.
 pub fn serve(mut port: ControlPort) -> io::Result<()> {
     match read_plan(&mut port)? {
         Some(plan) => Driver::new(plan, port)?.run(),
@@ -287,7 +288,7 @@ pub fn serve(mut port: ControlPort) -> io::Result<()> {
     }
 }
 
-/// As [`serve`], on sockets that are bound already.
+/// Like [`serve`], but takes bound sockets.
 fn serve_on(mut port: ControlPort, sockets: Vec<UdpSocket>) -> io::Result<()> {
     match read_plan(&mut port)? {
         Some(plan) => Driver::with_sockets(plan, port, sockets)?.run(),

@@ -1,6 +1,6 @@
-//! Octets as hexadecimal text, for commands.
+//! Decodes hexadecimal strings in the load generator's commands.
 
-/// The octets that `text` stands for; white space is skipped. `None` if it is no hexadecimal.
+/// Decodes `text`, ignoring whitespace. Returns `None` if it is not valid hexadecimal.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits: Option<Vec<u8>> = text
         .chars()

@@ -1,7 +1,7 @@
-//! A bad network on demand: loss, duplication and reordering, from a seed.
+//! Simulates packet loss, duplication and reordering, deterministically from a seed.
 //!
-//! Pure: what passes is handed on at once, what is delayed waits in a heap until its time. A delayed datagram is
-//! overtaken by those behind it, which is what reordering means here.
+//! There is no I/O. A datagram is either delivered at once or held in a heap until it is due. Reordering
+//! happens when later datagrams overtake a delayed one.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,10 +11,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-/// Delayed datagrams a direction at most; more are passed on at once.
+/// Maximum number of delayed datagrams per direction. Further datagrams are delivered at once.
 const MAX_DELAYED: usize = 65_536;
 
-/// What the network does to datagrams, each direction on its own.
+/// Network faults, applied independently to each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct Impairment {
@@ -62,7 +62,7 @@ pub struct Link<T> {
 }
 
 impl<T: Clone> Link<T> {
-    /// A direction with the given faults, drawn from `seed`.
+    /// Creates a link whose faults are drawn from `seed`.
     pub fn new(impairment: Impairment, seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
         Self {
@@ -74,17 +74,18 @@ impl<T: Clone> Link<T> {
         }
     }
 
-    /// Changes the faults; what is under way keeps its time.
+    /// Changes the faults. Datagrams that are already delayed keep their delivery time.
     pub fn set(&mut self, impairment: Impairment) {
         self.impairment = impairment;
     }
 
-    /// Whether nothing passes.
+    /// Returns whether the link drops all datagrams.
     pub fn is_cut(&self) -> bool {
         self.impairment.loss >= 100.0
     }
 
-    /// Sends `item` through: `pass` gets what arrives at once (nothing, one, or two copies).
+    /// Sends `item` over the link. Calls `pass` for each copy that is delivered immediately: zero, one or two
+    /// times.
     pub fn offer(&mut self, now: Duration, item: T, mut pass: impl FnMut(T)) {
         if self.impairment == Impairment::default() {
             return pass(item);
@@ -100,7 +101,7 @@ impl<T: Clone> Link<T> {
         self.route(now, item, &mut pass);
     }
 
-    /// The next delayed item whose time has come.
+    /// Removes and returns the next delayed item that is due.
     pub fn take_due(&mut self, now: Duration) -> Option<T> {
         let due = self.delayed.peek().is_some_and(|Reverse(next)| next.due <= now);
         due.then(|| self.delayed.pop().expect("just seen").0.item)
@@ -130,7 +131,7 @@ impl<T: Clone> Link<T> {
     }
 }
 
-/// Ordered by time, then by the order of sending, so that a seed gives one outcome.
+/// A delayed item. Sorted by due time and then by send order, so that runs are deterministic.
 #[derive(Debug)]
 struct Delayed<T> {
     due: Duration,

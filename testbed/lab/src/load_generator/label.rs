@@ -1,4 +1,5 @@
-//! The data of each ping names its call, so that a capture anywhere on the path can attribute the ping to a bill.
+//! Labels each ping's payload with its call, so that a capture anywhere on the path can match the ping to its
+//! accounting records.
 
 /// Bytes of the IPv4 and ICMP headers of a ping.
 const HEADERS_BYTES: usize = 28;

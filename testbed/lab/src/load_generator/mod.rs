@@ -1,4 +1,4 @@
-//! LACs and their subscribers, simulated by the thousand.
+//! Load generator that simulates thousands of LACs and subscribers.
 
 mod channel;
 pub mod command_line;

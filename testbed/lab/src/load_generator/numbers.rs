@@ -1,11 +1,12 @@
-//! Ns of the data messages that a LAC receives on one session (RFC 2661 §5.4): none may come twice, whichever of several
-//! nodes sends it.
+//! Detects duplicate sequence numbers (Ns) in the data messages that a LAC receives for one session
+//! (RFC 2661 §5.4). No number may repeat, even if different nodes send the messages.
 
-/// Numbers behind the highest one that are remembered: half of all there are, which is how far a number counts as old.
+/// How many numbers below the highest are remembered. This is half the sequence space, the range in which a
+/// number is considered old.
 const REMEMBERED: u16 = 0x8000;
 const WORDS: usize = 1 << 10;
 
-/// Which numbers have come.
+/// Bitmap of the received sequence numbers.
 #[derive(Clone, Debug)]
 pub struct Numbers {
     highest: Option<u16>,
@@ -22,13 +23,13 @@ impl Default for Numbers {
 }
 
 impl Numbers {
-    /// Whether `ns` is new; from now on it is not.
+    /// Records `ns` and returns whether it was new.
     pub fn note(&mut self, ns: u16) -> bool {
         let highest = *self.highest.get_or_insert(ns);
         let step = ns.wrapping_sub(highest);
         if (1..REMEMBERED).contains(&step) {
             for passed in 1..=step {
-                // It comes again when the numbers have gone round.
+                // Forget the number that leaves the window, because it is valid again after wraparound.
                 self.set(highest.wrapping_add(passed).wrapping_add(REMEMBERED), false);
             }
             self.highest = Some(ns);
@@ -36,7 +37,7 @@ impl Numbers {
         !self.set(ns, true)
     }
 
-    /// What it was before.
+    /// Sets the bit for `ns` and returns its previous value.
     fn set(&mut self, ns: u16, seen: bool) -> bool {
         let word = &mut self.seen[usize::from(ns / 64)];
         let bit = 1 << (ns % 64);

@@ -1,4 +1,4 @@
-//! What to simulate: who dials where, how, and over what network.
+//! Configuration of the load generator: the target LNS, the LACs and subscribers, and network impairment.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -8,7 +8,7 @@ use super::impairment::Impairment;
 use super::ppp::{Authentication, Login};
 use crate::caller::v3;
 
-/// The whole cast, fixed when the simulator starts. Nothing dials before it is told to.
+/// The load generator's configuration, set at startup. No call is placed before a `Dial` command.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
@@ -135,7 +135,7 @@ impl Plan {
         self.outgoing && subscriber % 8 == 7
     }
 
-    /// The credentials and wishes of one subscriber.
+    /// Returns the credentials and PPP options of one subscriber.
     pub fn login(&self, subscriber: u32) -> Login {
         let number = subscriber.to_string();
         Login {
@@ -147,7 +147,7 @@ impl Plan {
         }
     }
 
-    /// `None` in L2TPv2.
+    /// Returns a LAC's L2TPv3 translator, or `None` for L2TPv2.
     pub fn translator(&self) -> Option<v3::Translator> {
         Some(v3::Translator::new(v3::Options {
             transport: self.l2tpv3?,

@@ -1,7 +1,7 @@
-//! What a simulator is told and what it tells: one JSON object a line, on standard input and output.
+//! The load generator's control protocol: one JSON object per line on standard input and output.
 //!
-//! Each line of input is a [`Command`] and is answered by one [`Answer`]. Events that nobody asked for
-//! ([`Event`]) may come between. A [`Line`] of output is one or the other.
+//! Each input line is a [`Command`] and gets one [`Answer`]. An unsolicited [`Event`] may arrive in between.
+//! Each output [`Line`] is a reply or an event.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 
 use super::impairment::Impairment;
 
-/// What a simulator is told to do.
+/// A command for the simulator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Command {
     /// Dials idle subscribers (never dialled, failed, lost or hung up), the lowest number first.
     Dial {
         sessions: u32,
-        /// Calls a second; absent: as fast as `concurrency` lets.
+        /// Calls per second. If absent, only `concurrency` limits the rate.
         #[serde(default)]
         rate: Option<f64>,
-        /// Calls that may be on their way at once; absent: any.
+        /// Maximum number of concurrent call setups. Unlimited if absent.
         #[serde(default)]
         concurrency: Option<u32>,
     },
-    /// Ends calls of subscribers from number `from` on, so many of them or all.
+    /// Ends `sessions` calls (default: all), starting at subscriber index `from`.
     HangUp {
         #[serde(default)]
         from: u32,
@@ -35,7 +35,7 @@ pub enum Command {
     },
     /// Ends every tunnel by StopCCN.
     Close,
-    /// Tunnels, the first so many of them or all, fall silent without a word and forget everything.
+    /// Discards the state of the first `tunnels` tunnels (default: all) without notifying the LNS.
     Vanish {
         #[serde(default)]
         tunnels: Option<u32>,
@@ -52,31 +52,32 @@ pub enum Command {
         #[serde(default)]
         fast_interval_us: u64,
     },
-    /// Sends a fresh HELLO every `interval_ms`, on one tunnel after the other (0: none), and repeats whatever a LAC
-    /// has sent every `repeat_ms` until it is acknowledged (0: as RFC 2661 has it).
+    /// Sends a HELLO every `interval_ms` to the tunnels in turn (0: none). Retransmits all unacknowledged
+    /// control messages every `repeat_ms` (0: the backoff of RFC 2661).
     Probe {
         interval_ms: u64,
         #[serde(default)]
         repeat_ms: u64,
     },
-    /// What follows is measured by itself ([`Report::since_mark`]): an event is about to happen.
+    /// Starts a new outage measurement ([`Report::since_mark`]), just before a fault.
     Mark,
-    /// Changes what the network does.
+    /// Changes the network impairment.
     Impair {
         impairment: Impairment,
     },
-    /// Holds the clients' Configure-Acks for IPCP back, or lets them go.
+    /// Starts withholding the clients' IPCP Configure-Acks, or releases them.
     Hold {
         on: bool,
     },
     /// Sends a HELLO on every tunnel.
     Hello,
-    /// Asks every tunnel (HELLO) and every open session (LCP echo and ping) for a sign of life;
-    /// [`Event::Checked`] follows.
+    /// Checks that every tunnel (HELLO) and every open session (LCP echo and ping) responds.
+    /// [`Event::Checked`] reports the result.
     Check {
         within_ms: u64,
     },
-    /// At the `count`th of such moments from now: an event, and SIGKILL to `kill` after `delay_us`, with a mark.
+    /// Emits an event `delay_us` after `moment` has occurred `count` more times. If `kill` is a PID, also
+    /// sets a mark and sends SIGKILL to that process.
     Trigger {
         moment: Moment,
         count: u64,
@@ -85,27 +86,28 @@ pub enum Command {
         #[serde(default)]
         kill: Option<i32>,
     },
-    /// Moments count on these tunnels alone, each named by its LAC and the LAC's own id of it; absent: on all.
+    /// Counts milestones only on these tunnels, each given as LAC index and local tunnel ID. If absent,
+    /// counts on all tunnels.
     Watch {
         #[serde(default)]
         tunnels: Option<Vec<(u16, u16)>>,
     },
-    /// Forgets the triggers that have not fired.
+    /// Cancels the triggers that have not fired.
     Disarm,
-    /// Sends octets (hexadecimal) from a LAC's socket to the LNS as they are.
+    /// Sends a raw datagram, given in hexadecimal, from a LAC's socket to the LNS.
     Inject {
         lac: u16,
         octets: String,
     },
-    /// Sends `count` damaged or random datagrams from every LAC's socket.
+    /// Sends `count` malformed datagrams, spread over the LACs' sockets.
     InjectGarbage {
         count: u32,
         seed: u64,
     },
-    /// Forgets the latencies and gaps measured so far.
+    /// Resets the measured latencies and ping gaps.
     ResetMeasurements,
     Report,
-    /// One line per subscriber, in the answer.
+    /// Lists the status of every subscriber.
     Sessions,
     Quit,
 }
@@ -114,16 +116,16 @@ pub enum Command {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HangUp {
-    /// The client sends a Terminate-Request, the LAC a CDN once it is answered.
+    /// The client sends a Terminate-Request. After the reply, the LAC sends a CDN.
     Terminate,
     /// The LAC sends a CDN.
     #[default]
     Disconnect,
-    /// The client's router has lost power: nobody says anything, and it forgets the call.
+    /// The CPE loses power: the call is discarded without any message.
     PowerLoss,
 }
 
-/// Moments at which a kill hurts most.
+/// Points in the protocol exchange that can trigger a kill, because a crash is most harmful there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Moment {
@@ -174,11 +176,11 @@ pub enum Answer {
     Error { text: String },
 }
 
-/// What a simulator tells unasked.
+/// An unsolicited notification from the simulator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
-    /// The sockets are open; the LACs' own addresses.
+    /// The sockets are bound. `sources` are the LACs' addresses.
     Ready {
         sources: Vec<SocketAddr>,
     },
@@ -187,20 +189,20 @@ pub enum Event {
         at_ms: u64,
     },
     Checked(Checked),
-    /// An established session ended without our asking.
+    /// An established session ended unexpectedly.
     Lost {
         subscriber: u32,
         reason: String,
         at_ms: u64,
     },
-    /// The server began anew on an open session.
+    /// The server renegotiated an open session.
     Renegotiated {
         subscriber: u32,
         at_ms: u64,
     },
 }
 
-/// What came back within the time given to [`Command::Check`].
+/// The replies received within the timeout of [`Command::Check`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Checked {
     pub tunnels_asked: u64,
@@ -217,12 +219,13 @@ impl Checked {
         self.tunnels_asked - self.tunnels_answered
     }
 
-    /// Tunnels that died unanswered so far, or did not answer the check; one may be both and counts once.
+    /// Returns the larger of two counts, which may overlap: tunnels that have timed out so far, and tunnels
+    /// that did not answer this check.
     pub fn control_channels_stuck(&self, report: &Report) -> u64 {
         report.control_channels_stuck.max(self.tunnels_stuck())
     }
 
-    /// Sessions whose PPP or whose data is dead.
+    /// Returns the number of sessions that did not answer the LCP echo or the ping.
     pub fn sessions_silent(&self) -> u64 {
         self.sessions_asked - self.echoes_answered.min(self.pings_answered)
     }
@@ -247,17 +250,17 @@ pub struct Report {
     /// Calls that the dialler has yet to place.
     #[serde(default)]
     pub calls_to_place: u64,
-    /// Calls on their way now.
+    /// Call setups in progress.
     pub sessions_pending: u64,
     /// Sessions open now.
     pub sessions_open: u64,
-    /// Calls that ended before IPCP open, not by us.
+    /// Calls that ended unexpectedly before IPCP opened.
     pub sessions_failed: u64,
     pub failures: BTreeMap<String, u64>,
-    /// Established sessions that ended without our asking.
+    /// Established sessions that ended unexpectedly.
     pub sessions_lost: u64,
     pub losses: BTreeMap<String, u64>,
-    /// Established sessions on which the server negotiated anew.
+    /// Established sessions that the server renegotiated.
     pub sessions_renegotiated: u64,
     /// Calls that we ended.
     pub sessions_hung_up: u64,
@@ -266,15 +269,17 @@ pub struct Report {
     pub tunnels_lost: u64,
     /// Tunnels on which a message went unacknowledged for the full cycle of retransmissions.
     pub control_channels_stuck: u64,
-    /// How long the LNS has owed an acknowledgement, where it has owed one longest. At 31 s a LAC gives up.
+    /// Longest time that any tunnel has currently been waiting for an acknowledgement. A LAC gives up at 31
+    /// s.
     pub longest_unacknowledged_ms: u64,
     /// Sessions given an address that another open session had.
     pub addresses_duplicated: u64,
     pub pings_sent: u64,
     pub pings_answered: u64,
-    /// The longest time that an open session with pings under way went without an answer.
+    /// Longest time without a ping reply in any open session.
     pub longest_gap_ms: u64,
-    /// Sessions measured, and how many of them came up a second, from the first ICRQ to the last IPCP open.
+    /// Number of timed setups. `setup_rate` is that number per second, from the first ICRQ to the last IPCP
+    /// completion.
     pub setups_measured: u64,
     pub setup_rate: f64,
     /// From the first SCCRQ or ICRQ to the last IPCP open, milliseconds.
@@ -285,22 +290,23 @@ pub struct Report {
     pub setup_p99_ms: f64,
     pub datagrams_sent: u64,
     pub datagrams_received: u64,
-    /// Control messages sent again.
+    /// Retransmitted control messages.
     pub retransmitted: u64,
     /// Datagrams that the simulated network lost.
     pub datagrams_dropped: u64,
-    /// Datagrams from the LNS that made no sense.
+    /// Datagrams from the LNS that could not be decoded.
     pub datagrams_undecodable: u64,
     /// Datagrams for tunnels or sessions that are not (or no longer) ours.
     pub datagrams_stray: u64,
-    /// Data messages from the LNS, where numbers are required, with the Ns of an earlier one; those that the simulated network
-    /// doubled among them.
+    /// Data messages from the LNS with a duplicate Ns, in sequenced sessions. Includes duplicates made by the
+    /// simulated network.
     #[serde(default)]
     pub data_numbers_repeated: u64,
     /// Data messages from the LNS without an Ns where one is required.
     #[serde(default)]
     pub data_numbers_missing: u64,
-    /// Of the lost and renegotiated sessions those that were established before the mark of their time.
+    /// Lost sessions that had been established before the preceding mark. `marked_renegotiated` counts
+    /// renegotiations likewise.
     pub marked_lost: u64,
     pub marked_renegotiated: u64,
     /// Present once there has been a mark.
@@ -309,35 +315,36 @@ pub struct Report {
 }
 
 impl Report {
-    /// Data messages from the LNS without the number of their own that is required.
+    /// Returns the number of data messages from the LNS whose required Ns was missing or a duplicate.
     pub fn data_numbers_wrong(&self) -> u64 {
         self.data_numbers_repeated + self.data_numbers_missing
     }
 }
 
-/// What has been measured since the last [`Command::Mark`].
+/// Measurements since the last [`Command::Mark`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SinceMark {
     pub at_ms: u64,
     /// Sessions established at the mark.
     pub sessions_before: u64,
-    /// A tunnel each that was up: milliseconds from the mark to the next answer to a HELLO sent after it.
+    /// For each tunnel that was up: milliseconds from the mark until a HELLO sent after the mark was
+    /// acknowledged.
     pub control_gaps_ms: Vec<Option<f64>>,
-    /// A tunnel each on which a call was placed after the mark: milliseconds from the mark to the first that was open.
+    /// For each tunnel with new calls: milliseconds from the mark until the first new call was open.
     pub new_calls_ms: Vec<Option<f64>>,
-    /// A session each that pings fast: the longest time without an answer, milliseconds.
+    /// For each session with the fast ping interval: the longest time without a reply, in milliseconds.
     pub fast_gaps_ms: Vec<f64>,
-    /// The same of the others.
+    /// For each session with the normal ping interval: the longest time without a reply, in milliseconds.
     pub slow_gaps_ms: Vec<f64>,
 }
 
-/// One subscriber's story so far.
+/// Status and statistics of one subscriber.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Session {
     pub subscriber: u32,
     pub state: SessionState,
     pub address: Option<Ipv4Addr>,
-    /// Of the last call that ended without our asking.
+    /// Why the last call ended, if it ended unexpectedly.
     pub reason: Option<String>,
     pub setup_ms: Option<f64>,
     pub renegotiated: bool,
@@ -347,26 +354,26 @@ pub struct Session {
     pub pings_sent: u32,
     pub pings_answered: u32,
     pub longest_gap_ms: u64,
-    /// While the session is open.
+    /// Present while the session is open.
     #[serde(default)]
     pub ids: Option<CallIds>,
 }
 
-/// By what the two sides name a call in their data messages.
+/// The tunnel and session IDs in a call's data messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallIds {
     pub lac: u16,
-    /// The LAC's own ids.
+    /// The IDs assigned by the LAC.
     pub tunnel: u16,
     pub session: u16,
-    /// The LNS's.
+    /// The IDs assigned by the LNS.
     pub peer_tunnel: u16,
     pub peer_session: u16,
     /// Each side's two IDs together are an L2TPv3 Session ID.
     pub is_v3: bool,
 }
 
-/// Where a subscriber stands.
+/// State of a subscriber's call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionState {

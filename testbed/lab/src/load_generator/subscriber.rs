@@ -1,4 +1,4 @@
-//! A subscriber: the call it is in, its PPP client, its pings, and what it has lived through.
+//! State of one simulated subscriber: its call, PPP client and ping statistics.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use super::ppp::{Client, Login, Phase};
 use super::protocol::SessionState;
 use super::timers::Reminder;
 
-/// Ping sequence numbers from here on belong to a check, those below to the regular pings.
+/// Ping sequence numbers from this value up belong to liveness checks. Lower numbers belong to periodic
+/// pings.
 pub const CHECK_SEQUENCE: u16 = 0x8000;
 
 /// A call in progress.
@@ -19,32 +20,32 @@ pub const CHECK_SEQUENCE: u16 = 0x8000;
 pub struct Call {
     /// Our session id.
     pub local: SessionId,
-    /// The LNS's, once it has taken the call.
+    /// The LNS's session ID, once the LNS has accepted the call.
     pub peer: Option<SessionId>,
     /// The Call Serial Number.
     pub serial: u32,
-    /// When the ICRQ left for the first time.
+    /// When the ICRQ was first sent.
     pub asked_at: Option<Duration>,
     pub client: Option<Client>,
-    /// IPCP was open once; from then on losing the call counts.
+    /// IPCP has opened at least once, so an unexpected end counts as a lost session.
     pub established: bool,
     pub renegotiated: bool,
-    /// It was established before the last mark.
+    /// The call was established before the last mark.
     pub marked: bool,
-    /// We end it ourselves: nothing that happens from here on counts.
+    /// The subscriber is hanging up, so later errors are not counted.
     pub ending: bool,
-    /// The next number of a data message.
+    /// Ns of the next data message.
     pub data_ns: u16,
-    /// Whether data messages are numbered: required, or as the LNS does.
+    /// Whether to send sequence numbers, because they are required or because the LNS sends them.
     pub numbered: bool,
-    /// Of the LNS's data messages, where numbers are required.
+    /// Sequence numbers received from the LNS, if sequencing is required.
     pub numbers: Option<Numbers>,
     pub ping: Ping,
     pub check: CheckState,
 }
 
 impl Call {
-    /// `sequencing`: numbers are required in both directions.
+    /// Creates a call. `sequencing` requires sequence numbers in both directions.
     pub fn new(local: SessionId, serial: u32, sequencing: bool) -> Self {
         Self {
             local,
@@ -71,17 +72,17 @@ impl Call {
     }
 }
 
-/// What a check still waits for.
+/// The replies that a liveness check is still waiting for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckState {
     pub echo_pending: bool,
     pub ping_pending: bool,
 }
 
-/// The pings of one session.
+/// Ping schedule and statistics of one session.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ping {
-    /// When the next one leaves; `None` while nothing is pinged.
+    /// When the next ping is due. `None` while pings are off.
     pub next: Option<Duration>,
     pub sent: u32,
     pub answered: u32,
@@ -92,12 +93,12 @@ pub struct Ping {
 }
 
 impl Ping {
-    /// Notes that a ping leaves; the gap begins to count with the first.
+    /// Records a sent ping and returns its sequence number. The first ping starts the gap measurement.
     pub fn note_sent(&mut self, now: Duration, interval: Duration) -> u16 {
         self.sent += 1;
         self.sequence = (self.sequence + 1) % CHECK_SEQUENCE;
         self.last_answer.get_or_insert(now);
-        // A late ping does not put off those after it, unless a whole interval is lost.
+        // A late ping does not delay the following ones, unless it is a whole interval late.
         let due = self.next.unwrap_or(now) + interval;
         self.next = Some(if due > now { due } else { now + interval });
         self.sequence
@@ -109,7 +110,7 @@ impl Ping {
         self.last_answer = Some(now);
     }
 
-    /// The longest time without an answer, the present silence included.
+    /// Returns the longest time without a reply, including the current gap.
     pub fn gap(&self, now: Duration) -> Duration {
         let silence = self
             .last_answer
@@ -117,18 +118,18 @@ impl Ping {
         self.longest_gap.max(silence)
     }
 
-    /// Forgets the gaps so far.
+    /// Resets the gap measurement.
     pub fn restart(&mut self) {
         self.longest_gap = Duration::ZERO;
         self.last_answer = None;
     }
 
-    /// Begins a new measurement; a silence under way counts in it from its own beginning.
+    /// Starts a new measurement. A gap in progress is included in its full length.
     pub fn mark(&mut self) {
         self.longest_gap = Duration::ZERO;
     }
 
-    /// Stops pinging: silence counts no longer.
+    /// Stops pinging and ends the current gap.
     pub fn stop(&mut self) {
         self.next = None;
         self.last_answer = None;
@@ -146,10 +147,10 @@ pub struct Subscriber {
     /// Why the last call ended, if we did not end it.
     pub reason: Option<String>,
     pub setup: Option<Duration>,
-    /// Of the last call.
+    /// Whether the server renegotiated the last call.
     pub renegotiated: bool,
     pub address: Option<Ipv4Addr>,
-    /// Of the calls that are over.
+    /// Ping totals of ended calls.
     pub past: Ping,
     pub reminder: Reminder,
 }
@@ -170,7 +171,7 @@ impl Subscriber {
         }
     }
 
-    /// Whether it may be dialled.
+    /// Returns whether the subscriber can place a new call.
     pub fn is_idle(&self) -> bool {
         self.call.is_none() && self.state != SessionState::Pending
     }
@@ -179,12 +180,12 @@ impl Subscriber {
         self.call.as_ref().is_some_and(Call::is_open)
     }
 
-    /// Whether the server has negotiated anew in the present or the last call.
+    /// Returns whether the server renegotiated the current or the last call.
     pub fn has_renegotiated(&self) -> bool {
         self.renegotiated || self.call.as_ref().is_some_and(|call| call.renegotiated)
     }
 
-    /// What the LNS has sent in the present call.
+    /// Returns the number of LCP Configure-Requests from the LNS in the current call.
     pub fn lcp_requests(&self) -> u32 {
         let client = self.call.as_ref().and_then(|call| call.client.as_ref());
         client.map_or(0, Client::lcp_requests)
@@ -196,7 +197,7 @@ impl Subscriber {
         [client, call.ping.next].into_iter().flatten().min()
     }
 
-    /// The call is over; its pings are added to the past.
+    /// Ends the call and adds its ping statistics to the totals.
     pub fn end_call(&mut self, state: SessionState, reason: Option<String>, now: Duration) -> Option<Call> {
         self.state = state;
         self.reason = reason;
@@ -209,7 +210,7 @@ impl Subscriber {
         Some(call)
     }
 
-    /// Pings sent and answered and the longest gap, the present call included.
+    /// Returns the pings sent, the pings answered and the longest gap, including the current call.
     pub fn pings(&self, now: Duration) -> (u32, u32, Duration) {
         let present = self.call.as_ref().map_or(Ping::default(), |call| call.ping);
         (

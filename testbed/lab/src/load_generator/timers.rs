@@ -1,31 +1,31 @@
-//! One heap of deadlines for all tunnels and subscribers.
+//! A heap of timers for all tunnels and subscribers of the load generator.
 //!
-//! An entry is only a reminder to look: whoever is named says itself when it is really due. So a deadline that
-//! moves back costs nothing, and each owner has one entry that counts.
+//! An entry only wakes its owner, which then checks its real deadline. Postponing a deadline therefore costs
+//! nothing. Each owner has one valid entry, and superseded entries are ignored.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// Whose deadline it is.
+/// The tunnel or subscriber that a timer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
     Tunnel(u32),
     Subscriber(u32),
 }
 
-/// The owner's side: the entry that counts.
+/// Stored by the timer's owner: the due time of its valid heap entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reminder(Option<Duration>);
 
-/// All reminders, the earliest first.
+/// All timers, earliest first.
 #[derive(Debug, Default)]
 pub struct Timers {
     heap: BinaryHeap<Reverse<(Duration, Owner)>>,
 }
 
 impl Timers {
-    /// Sees to it that `owner` is looked at by `due` at the latest.
+    /// Ensures that `owner` is woken at `due` or earlier.
     pub fn remind(&mut self, owner: Owner, reminder: &mut Reminder, due: Option<Duration>) {
         let Some(due) = due else { return };
         if reminder.0.is_none_or(|set| due < set) {
@@ -34,12 +34,12 @@ impl Timers {
         }
     }
 
-    /// When the next reminder is due.
+    /// Returns when the next timer expires.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.heap.peek().map(|Reverse((due, _))| *due)
     }
 
-    /// The next reminder whose time has come.
+    /// Removes and returns the next expired timer.
     pub fn take_due(&mut self, now: Duration) -> Option<(Duration, Owner)> {
         let due = self.heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
         due.then(|| self.heap.pop().expect("just seen").0)
@@ -47,7 +47,7 @@ impl Timers {
 }
 
 impl Reminder {
-    /// Whether the entry that came due is the one that counts; it is used up then.
+    /// Returns whether the entry that expired at `due` is the valid one, and disarms the timer if so.
     pub fn take(&mut self, due: Duration) -> bool {
         let counts = self.0 == Some(due);
         if counts {

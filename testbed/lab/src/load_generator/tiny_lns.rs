@@ -1,5 +1,5 @@
-//! The least LNS that a subscriber can dial into, for tests of the simulator itself: answers at once, repeats
-//! nothing, forgets nothing. It takes the network for perfect.
+//! A minimal LNS for testing the load generator itself. It replies at once, never retransmits and never frees
+//! state, so it needs a lossless network.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,14 +28,14 @@ struct Session {
     address: Ipv4Addr,
 }
 
-/// The LNS and what it has to send.
+/// The minimal LNS and its outgoing datagrams.
 #[derive(Debug, Default)]
 pub struct TinyLns {
     tunnels: HashMap<TunnelId, Peer>,
     pub outbox: Vec<(SocketAddr, Vec<u8>)>,
     next_tunnel: u16,
     next_address: u32,
-    /// Set, the LNS is silent.
+    /// If set, the LNS ignores all datagrams.
     pub dead: bool,
 }
 
@@ -161,7 +161,8 @@ impl TinyLns {
                 answer[6..10].copy_from_slice(&address);
             }
             (0x0021, _) => {
-                // Source and destination change places, which leaves every checksum but ICMP's own as it was.
+                // Swapping source and destination keeps the IP checksum valid. Only the ICMP checksum needs
+                // an update.
                 answer[12..16].copy_from_slice(&packet[16..20]);
                 answer[16..20].copy_from_slice(&packet[12..16]);
                 answer[20] = 0;
@@ -200,7 +201,7 @@ impl TinyLns {
         self.outbox.push((peer.remote, octets));
     }
 
-    /// Sends a message, or without one a ZLB.
+    /// Sends `message`, or a ZLB if it is `None`.
     fn send(&mut self, local: TunnelId, session: Option<SessionId>, message: Option<&Message>) {
         let peer = self.tunnels.get_mut(&local).expect("known");
         let header = ControlHeader {

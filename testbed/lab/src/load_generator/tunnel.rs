@@ -1,7 +1,7 @@
-//! One tunnel at the LAC: opens it, places calls in it, notices its death (RFC 2661 §5, §6, §7.2, §7.4).
+//! The LAC side of one tunnel: setup, calls and dead peer detection (RFC 2661 §5, §6, §7.2, §7.4).
 //!
-//! It knows calls by their ids and subscribers by their number, and nothing of PPP. What it has to send waits in
-//! its channel; what befalls it is told as [`Happening`]s.
+//! The tunnel maps session IDs to subscriber indexes and does not handle PPP. It queues outgoing messages in
+//! its channel, and reports events as [`Happening`]s.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -20,20 +20,20 @@ use super::timers::Reminder;
 /// The reason of a failure after the last retransmission.
 pub const UNANSWERED: &str = "control channel unanswered";
 
-/// What befell a tunnel or a call in it.
+/// An event of a tunnel or one of its calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happening {
     Up,
-    /// It ended, not by us; its calls are gone.
+    /// The tunnel ended unexpectedly, with all its calls.
     Down {
         reason: String,
         stuck: bool,
     },
-    /// It ended as we asked.
+    /// The tunnel closed at the LAC's request.
     Closed,
     /// The LNS acknowledged a message of ours.
     Acknowledged(Tag),
-    /// The LNS took a call.
+    /// The LNS accepted a call.
     CallTaken {
         subscriber: u32,
         session: SessionId,
@@ -46,19 +46,19 @@ pub enum Happening {
     },
 }
 
-/// Where the tunnel stands.
+/// State of the control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Never opened, or over.
+    /// Not opened yet, or ended.
     Idle,
-    /// The SCCRQ is out.
+    /// The SCCRQ has been sent.
     WaitReply,
     Established,
-    /// Our StopCCN is out.
+    /// The LAC has sent a StopCCN.
     Closing,
 }
 
-/// What every tunnel of a LAC has in common.
+/// Settings shared by all tunnels of a LAC.
 #[derive(Clone, Debug)]
 pub struct Traits {
     pub host_name: Vec<u8>,
@@ -66,7 +66,7 @@ pub struct Traits {
     /// Does not challenge the LNS.
     pub trusting: bool,
     pub receive_window: u16,
-    /// Zero: the LAC sends no HELLOs of its own accord.
+    /// Zero disables periodic HELLOs.
     pub hello_interval: Duration,
 }
 
@@ -81,23 +81,23 @@ impl Traits {
 pub struct Tunnel {
     pub lac: u16,
     pub state: State,
-    /// Our id; a new one for each opening.
+    /// Local tunnel ID. It changes each time the tunnel is opened.
     pub local: TunnelId,
-    /// Where the LNS answers from.
+    /// The address from which the LNS replies.
     pub remote: SocketAddr,
-    /// Subscribers who dial when the tunnel is up.
+    /// Subscribers whose calls wait for the tunnel to come up.
     pub waiting: Vec<u32>,
     channel: Channel,
     challenge: [u8; 16],
-    /// Our session ids and whose they are.
+    /// Subscriber index by local session ID.
     calls: HashMap<SessionId, u32>,
     last_session: u16,
     last_heard: Duration,
     hello_interval: Duration,
     hello_out: bool,
-    /// It has been established in this opening.
+    /// Whether the tunnel has been established since its last SCCRQ.
     up: bool,
-    /// A check waits for the answer to its HELLO.
+    /// A liveness check is waiting for the acknowledgement of its HELLO.
     pub check_pending: bool,
     pub reminder: Reminder,
 }
@@ -148,7 +148,7 @@ impl Tunnel {
         self.send(&Message::Sccrq(sccrq), None, Tag::Plain);
     }
 
-    /// Forgets everything, as after a loss of power.
+    /// Discards all state, as after a power loss.
     pub fn vanish(&mut self) {
         *self = Self {
             reminder: self.reminder,
@@ -161,12 +161,12 @@ impl Tunnel {
         std::mem::take(&mut self.up)
     }
 
-    /// Since when the LNS owes an acknowledgement.
+    /// Returns the time since which the tunnel has been waiting for an acknowledgement.
     pub fn unanswered_since(&self) -> Option<Duration> {
         self.channel.unanswered_since()
     }
 
-    /// From here on repeats what is not acknowledged at this pace.
+    /// Sets a fixed retransmission interval.
     pub fn set_repeat(&mut self, repeat: Option<Duration>) {
         self.channel.set_repeat(repeat);
     }
@@ -176,7 +176,7 @@ impl Tunnel {
         self.hello_out
     }
 
-    /// Control messages sent again, in this opening.
+    /// Returns the number of retransmissions since the tunnel was last opened.
     pub fn retransmitted(&self) -> u64 {
         self.channel.retransmitted
     }
@@ -186,12 +186,12 @@ impl Tunnel {
         self.channel.peer
     }
 
-    /// The subscriber behind one of our session ids.
+    /// Returns the subscriber index for a local session ID.
     pub fn subscriber(&self, session: SessionId) -> Option<u32> {
         self.calls.get(&session).copied()
     }
 
-    /// Everyone with a call in the tunnel; it forgets them.
+    /// Removes all calls and returns their subscribers.
     pub fn take_calls(&mut self) -> Vec<u32> {
         let mut subscribers: Vec<u32> = self.calls.drain().map(|(_, subscriber)| subscriber).collect();
         subscribers.sort_unstable();
@@ -236,7 +236,7 @@ impl Tunnel {
         self.send(&Message::Cdn(cdn), peer, Tag::Clear);
     }
 
-    /// Nobody answers for the call any more.
+    /// Removes the call without sending a CDN.
     pub fn forget_call(&mut self, session: SessionId) {
         self.calls.remove(&session);
     }
@@ -257,7 +257,7 @@ impl Tunnel {
         self.send(&Message::Hello, None, Tag::Hello);
     }
 
-    /// Any sign of life of the LNS, data too, puts the next HELLO off.
+    /// Records traffic from the LNS. Any message, including data, postpones the next HELLO.
     pub fn note_received(&mut self, now: Duration) {
         self.last_heard = now;
     }
@@ -391,19 +391,20 @@ impl Tunnel {
         happenings.push(Happening::Up);
     }
 
-    /// The two sides have no secret in common.
+    /// Closes the tunnel because tunnel authentication failed.
     fn distrust(&mut self, reason: String, happenings: &mut Vec<Happening>) {
         self.close(stop_result::NOT_AUTHORIZED);
         happenings.push(Happening::Down { reason, stuck: false });
     }
 
-    /// The LNS does what a sane LNS does not: say goodbye.
+    /// Closes the tunnel because the LNS violated the protocol.
     fn refuse(&mut self, reason: String, happenings: &mut Vec<Happening>) {
         self.close(stop_result::STATE_MACHINE_ERROR);
         happenings.push(Happening::Down { reason, stuck: false });
     }
 
-    /// The LNS ended it; the channel stays to acknowledge repeats until the tunnel is opened again.
+    /// Handles the LNS's StopCCN. The channel keeps acknowledging retransmissions until the tunnel is
+    /// reopened.
     fn end(&mut self, reason: String, happenings: &mut Vec<Happening>) {
         let was = std::mem::replace(&mut self.state, State::Idle);
         match was {

@@ -22,26 +22,27 @@ use super::{cores, packet};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// In Mbit/s, in each direction.
+/// The aggregate rate limit in Mbit/s, in each direction.
 const RATE: u32 = 40;
 const SESSIONS: usize = 12;
-/// The first sessions have this weight, and the others have 1.
+/// Number of sessions with a higher weight, and that weight. These sessions come first; the others have
+/// weight 1.
 const HEAVY: (usize, u8) = (3, 3);
-/// Bytes of the bulk flows' IP packets, and of the thin flows'.
+/// IP packet sizes of the bulk flows and of the thin flows, in bytes.
 const SIZES: [usize; 2] = [1_400, 200];
 /// Each bulk flow sends a packet this often, which is 11.2 Mbit/s.
 const BULK_INTERVAL: Duration = Duration::from_millis(1);
-/// A thin flow sends a packet for this many of those.
+/// Bulk packets sent per packet of a thin flow.
 const BULK_PER_THIN: usize = 20;
 const PHASE: Duration = Duration::from_secs(10);
 /// How long the routers take to notice a failure.
 const REROUTING: Duration = Duration::from_millis(50);
 
-/// Packets of one direction.
+/// Packet counts of one direction.
 #[derive(Debug, Default)]
 struct Counts {
     thin_sent: u64,
-    /// Those that have arrived, by subscriber: bulk and thin.
+    /// Received bulk and thin packets, by subscriber.
     arrived: HashMap<Ipv4Addr, [u64; 2]>,
 }
 
@@ -49,14 +50,14 @@ struct Counts {
 struct Row {
     phase: &'static str,
     direction: &'static str,
-    /// Of the aggregate's rate.
+    /// Total throughput in percent of the aggregate rate limit.
     total_percent: f64,
-    /// The lowest and the highest rate per unit of weight, of the mean.
+    /// Lowest and highest session rate per unit of weight, in percent of the mean.
     share_percent: [f64; 2],
     thin_loss_percent: f64,
 }
 
-/// What [`aggregate`] has measured.
+/// Result of [`aggregate`].
 #[derive(Debug, Serialize)]
 pub struct AggregateResult {
     rows: Vec<Row>,
@@ -66,7 +67,7 @@ pub struct AggregateResult {
 struct Traffic {
     sockets: [UdpSocket; 2],
     subscribers: Vec<Ipv4Addr>,
-    /// By size and session.
+    /// L2TP data messages, indexed by size and session.
     upstream: [Vec<Vec<u8>>; 2],
     counts: Mutex<[Counts; 2]>,
     stop: AtomicBool,
@@ -142,7 +143,7 @@ fn phases(bed: &mut Bed, traffic: &Traffic) -> Result<Vec<Row>> {
     };
     phase("a node is cut off", RATE / 2, &mut || {
         partition(bed, "add")?;
-        // It withdraws its routes once it has noticed.
+        // The partitioned node withdraws its routes once it detects the partition.
         thread::sleep(Duration::from_millis(300) + REROUTING);
         traffic.route(bed, &[1, 2])
     })?;
@@ -182,7 +183,8 @@ impl Traffic {
         })
     }
 
-    /// The subscribers' downloads go to these members in turn, and all uploads go to the first.
+    /// Routes the subscribers' downstream traffic round-robin to `members`, and all upstream traffic to the
+    /// first member.
     fn route(&self, bed: &Bed, members: &[u8]) -> Result<()> {
         let routes = [LNS.ip()]
             .into_iter()
@@ -227,7 +229,8 @@ impl Traffic {
         }
     }
 
-    /// What has arrived since the last call, during which the aggregate allowed so many bits.
+    /// Returns the results since the last call and resets the counts. `bits` is the volume that the aggregate
+    /// allowed in that time.
     fn take_rows(&self, phase: &'static str, bits: f64) -> Vec<Row> {
         let counts = std::mem::take(&mut *self.counts.lock().expect("nothing panics with the counts locked"));
         let row = |(counts, direction): (&Counts, _)| {

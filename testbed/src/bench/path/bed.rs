@@ -1,13 +1,13 @@
-//! The namespaces of the data-path bench: LAC side, server and core, joined by veths.
+//! Network topology for the forwarding benchmarks: LAC, server and core namespaces, joined by veth pairs.
 //!
 //! ```text
 //!   namespace "lac"                   namespace "server"                     namespace "core"
 //!   10.72.0.2, .3 ... eth0 ---- access 10.72.0.1   core 203.0.113.1 ---- eth0 203.0.113.2
-//!   simulator, generator             the server, its TUN                  generator, 198.51.100.0/24 to nowhere
+//!   simulator, generator             the server, its TUN                  generator, blackhole 198.51.100.0/24
 //! ```
 //!
-//! What arrives for the load's address in the core is dropped there, what arrives at the LAC as load is dropped by its
-//! socket's filter: the interfaces count it before.
+//! The receiving interface counts the load packets. A blackhole route then drops them in the core, and a
+//! socket filter drops them at the LAC.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
@@ -22,18 +22,18 @@ use super::counter::Counter;
 
 /// The server's address for LACs.
 pub const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 72, 0, 1), 1701);
-/// The first LAC's address; each other has the next one.
+/// The first LAC's address. The other LACs have the following addresses.
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
-/// LACs at most.
+/// Maximum number of LACs.
 pub const LACS: u16 = 10;
 /// The host in the core.
 pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
-/// Where the uplink's load goes.
+/// Destination of the upstream load.
 pub const SINK: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 4000);
-/// The core's host as the probes of latency know it. The server protects its own neighbourhood, in which [`CORE`] lies, and so keeps what goes
-/// there from the fast path.
+/// The core host's address for latency probes. [`CORE`] is unsuitable: it is in a directly connected subnet,
+/// which the server protects, so packets to it do not take the fast path.
 pub const PROBED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
-/// The hosts of the load for IPv6, and the server's address there.
+/// IPv6 addresses of the core host, the load's destination and the server.
 pub const CORE6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 2);
 pub const SINK6: Ipv6Addr = Ipv6Addr::new(0x3fff, 1, 0, 0, 0, 0, 0, 1);
 const SERVER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 1);
@@ -42,32 +42,33 @@ pub const FIRST_SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 /// All subscribers' addresses.
 pub const POOL: &str = "100.64.0.0/10";
 
-/// Octets. The access network carries a full packet and L2TP around it without outer fragments.
+/// Large enough for a full-size packet plus the L2TP headers, without outer fragmentation.
 const ACCESS_MTU: u16 = 1600;
-/// Packets that an interface may hold.
+/// Transmit queue length of each interface, in packets.
 const QUEUE: u16 = 1000;
-/// Octets that a socket gets, asked for or not.
+/// Default and maximum socket buffer size, in bytes.
 const SOCKET_BUFFER: u32 = 16 << 20;
 const BUFFER_SETTINGS: [&str; 4] = ["rmem_max", "rmem_default", "wmem_max", "wmem_default"];
 
-/// Real network cards have receive offload on by default, so the server's two interfaces have it too, whichever server.
+/// Physical NICs have GRO on by default, so the server's two interfaces have it too, for both Holdfast and
+/// l2tpns.
 const NEAR: &str = "gro on rx-udp-gro-forwarding on";
 
-/// See the module.
+/// The LAC, server and core namespaces of a benchmark.
 #[derive(Debug)]
 pub struct Bed {
     pub lac: Namespace,
     pub server: Namespace,
     pub core: Namespace,
-    /// What arrives at the LACs and in the core.
+    /// Receive counters of the LAC and core interfaces.
     pub at_lac: Counter,
     pub at_core: Counter,
-    /// Put back as they were when the bed is dropped.
+    /// Restores the socket buffer sysctls on drop.
     _buffers: Vec<ChangedSetting>,
 }
 
 impl Bed {
-    /// Builds the namespaces, whose interfaces have so many queues each way; nothing runs in them yet.
+    /// Creates the namespaces, with `queues` receive and transmit queues per interface. Starts no process.
     pub fn build(queues: u8) -> Result<Self> {
         let both = format!("mtu {ACCESS_MTU} txqueuelen {QUEUE} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
@@ -100,8 +101,8 @@ impl Bed {
         })
     }
 
-    /// Receive offload of the far ends: off while packets are counted, so that the far hosts cost the server's core little;
-    /// on for TCP, as real hosts have it.
+    /// Sets GRO on the LAC and core interfaces. It is off while packets are counted, so that these hosts use
+    /// little of the server's CPU core, and on for TCP, as on real hosts.
     pub fn set_far_offload(&self, on: bool) -> Result<()> {
         for namespace in [&self.lac, &self.core] {
             namespace.offload("eth0", if on { "gro on" } else { "gro off" })?;
@@ -109,7 +110,8 @@ impl Bed {
         Ok(())
     }
 
-    /// Whether bursts cross the veths uncut, or are cut by the sender's kernel.
+    /// Selects whether UDP GSO bursts cross the veths whole (`uncut`) or are segmented by the sender's
+    /// kernel.
     pub fn set_sender_segmentation(&self, uncut: bool) -> Result<()> {
         let feature = if uncut {
             "tx-udp-segmentation on"
@@ -121,7 +123,7 @@ impl Bed {
             .try_for_each(|namespace| namespace.offload("eth0", feature))
     }
 
-    /// Has the server's host route IPv6 to the core, whose host itself has none.
+    /// Enables IPv6 routing from the server's namespace to the core. The core host itself has no IPv6.
     pub fn enable_ipv6(&self) -> Result<()> {
         self.server.sysctl("ipv6/conf/all/disable_ipv6", 0)?;
         self.server.sysctl("ipv6/conf/all/forwarding", 1)?;
@@ -136,7 +138,7 @@ impl Bed {
         Ok(())
     }
 
-    /// The settings that bear on the figures, one a line.
+    /// Describes the settings that affect the results, one per line.
     pub fn settings(&self) -> Vec<String> {
         vec![
             format!("both LNS interfaces: ethtool -K {NEAR} (as on a physical NIC), txqueuelen {QUEUE}"),
@@ -168,13 +170,13 @@ pub fn hardware_address(namespace: &Namespace, interface: &str) -> Result<String
 /// Creates a forwarding namespace that sends no packets of its own.
 pub(super) fn quiet_router(role: &str) -> Result<Namespace> {
     let namespace = Namespace::create_router(role)?;
-    // Nobody solicits routers between the packets that are counted.
+    // Keeps router solicitations out of the packet counts.
     namespace.sysctl("ipv6/conf/all/disable_ipv6", 1)?;
     namespace.sysctl("ipv4/conf/all/send_redirects", 0)?;
     Ok(namespace)
 }
 
-/// The machine's sizes of socket buffers; those of a program that asks for none are among them.
+/// Raises the host's default and maximum socket buffer sizes.
 pub(super) fn raise_buffers() -> Result<Vec<ChangedSetting>> {
     let raise = |name: &str| {
         let path = PathBuf::from(format!("/proc/sys/net/core/{name}"));

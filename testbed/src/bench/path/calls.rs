@@ -18,14 +18,14 @@ use super::sessions::{Layout, Sessions};
 use super::stand::{CALLS, lower, reading};
 use crate::bench::radius::Radius;
 
-/// Sessions that are set up.
+/// Sessions set up per measurement.
 const SESSIONS: u32 = 10_000;
-/// Calls on their way at once.
+/// Calls in progress at the same time.
 const CONCURRENCY: u32 = 400;
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(2);
 
-/// Measures a cell, if it is one of set-up.
+/// Measures a setup rate case. Returns `None` for any other case.
 pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> Result<Option<Vec<Reading>>> {
     let Cell::Setup { tunnels, radius } = *cell else {
         return Ok(None);

@@ -1,10 +1,10 @@
-//! What is measured: each cell by its name, which `--only` matches.
+//! The list of forwarding benchmark cases, and their names, which `--only` matches.
 
 use std::fmt;
 
 use super::server::Kind;
 
-/// Towards the core, or towards the subscribers.
+/// `Up` is towards the core, `Down` is towards the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Up,
@@ -20,7 +20,7 @@ impl fmt::Display for Direction {
     }
 }
 
-/// The kind of load; never two in one cell.
+/// How the generator sends UDP load. A case uses only one mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sending {
     /// Single datagrams, as a router sends them; each belongs to the next session
@@ -38,20 +38,20 @@ impl fmt::Display for Sending {
     }
 }
 
-/// Octets of the inner IP packets.
+/// Size of the inner IP packets, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
     Octets(u16),
-    /// 64, 576 and 1400 as 7 to 4 to 1.
+    /// 64, 576 and 1400 bytes in the ratio 7:4:1.
     Mix,
 }
 
 impl Size {
-    /// One round of sizes.
+    /// Returns one cycle of packet sizes.
     pub fn sequence(self) -> Vec<usize> {
         match self {
             Self::Octets(octets) => vec![usize::from(octets)],
-            // Spread, not in blocks.
+            // The sizes are interleaved.
             Self::Mix => vec![64, 576, 64, 64, 576, 64, 1400, 64, 576, 64, 64, 576],
         }
     }
@@ -66,10 +66,10 @@ impl fmt::Display for Size {
     }
 }
 
-/// The rate at which latency is measured.
+/// The background load during a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Beside {
-    /// The probes alone, 1,000 a second.
+    /// No load, only the 1,000 probes per second.
     Nothing,
     /// Load at half the rate that the same server reached in this direction.
     HalfPeak,
@@ -84,15 +84,15 @@ impl fmt::Display for Beside {
     }
 }
 
-/// Single packets that go round through a server, which fills what no generator can.
+/// A case that loops single packets through the server, to reach rates that no generator can offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wheel {
     pub direction: Direction,
-    /// Of an inner packet.
+    /// Size of an inner packet.
     pub octets: u16,
-    /// Whose packets they are, one after the other.
+    /// Number of sessions over which the packets rotate.
     pub sessions: usize,
-    /// Whether it is IPv6 inside.
+    /// Whether the inner packets are IPv6.
     pub ipv6: bool,
 }
 
@@ -109,7 +109,7 @@ impl fmt::Display for Wheel {
     }
 }
 
-/// One measurement of one server.
+/// One benchmark case, which is measured on each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cell {
     Udp {
@@ -127,17 +127,18 @@ pub enum Cell {
         beside: Beside,
     },
     Wheel(Wheel),
-    /// Sessions a second.
+    /// Setup rate in sessions per second.
     Setup {
         tunnels: u32,
-        /// Whether Holdfast asks the RADIUS server, too; l2tpns always does.
+        /// Whether Holdfast uses RADIUS. l2tpns always does.
         radius: bool,
     },
-    /// What comes through of more than the sessions may have, packets of [`RATE_OCTETS`] octets.
+    /// Rate limit accuracy: the throughput when the load exceeds the limit, with packets of [`RATE_OCTETS`]
+    /// bytes.
     Rate {
         direction: Direction,
     },
-    /// Octets a session, from a tenth of the sessions to all.
+    /// Bytes per session, from the memory growth between a tenth of the sessions and all of them.
     Memory,
 }
 
@@ -162,21 +163,21 @@ impl fmt::Display for Cell {
     }
 }
 
-/// Cells that are measured on one start of each server.
+/// Cases that share one server configuration and run without a server restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stage {
-    /// What stands before the cells' names; empty for the plain case.
+    /// Prefix of the case names. Empty for the default configuration.
     pub name: &'static str,
-    /// Cores of the server, and shards of Holdfast.
+    /// Number of CPU cores for the server, which is also Holdfast's number of shards.
     pub cores: usize,
-    /// Sessions that are installed, and how they are spread.
+    /// Number of sessions to set up, spread over `tunnels`.
     pub sessions: u32,
     pub tunnels: u32,
-    /// The rate to which Holdfast holds each session, Mbit/s; nobody else is measured then.
+    /// Rate limit per session in Mbit/s. If set, only Holdfast is measured.
     pub rate: Option<u32>,
-    /// Whether Holdfast is measured as it passes all sessions on to another LNS, beside itself as it serves them.
+    /// Whether to compare Holdfast switching all sessions to a next LNS with Holdfast terminating them.
     pub forwards: bool,
-    /// Who is measured in turn where the fast path is; empty elsewhere.
+    /// The servers to compare in a fast path group. Empty in other groups.
     pub fast: &'static [Kind],
     pub cells: Vec<Cell>,
 }
@@ -186,19 +187,19 @@ impl Stage {
         self.cells.iter().any(|cell| matches!(cell, Cell::Wheel(_)))
     }
 
-    /// Whether a cell has IPv6 inside.
+    /// Whether any case uses inner IPv6 packets.
     pub fn has_ipv6(&self) -> bool {
         self.cells
             .iter()
             .any(|cell| matches!(cell, Cell::Wheel(Wheel { ipv6: true, .. })))
     }
 
-    /// A cell's name in this stage.
+    /// Returns the full name of a case in this group.
     pub fn name_of(&self, cell: &Cell) -> String {
         self.prefixed(&cell.to_string())
     }
 
-    /// Another name in this stage.
+    /// Prepends the group's name to `name`.
     pub fn prefixed(&self, name: &str) -> String {
         if self.name.is_empty() {
             name.to_owned()
@@ -207,7 +208,7 @@ impl Stage {
         }
     }
 
-    /// Leaves the cells whose name contains one of the patterns.
+    /// Keeps only the cases whose name contains one of the patterns.
     pub fn keep(&mut self, patterns: &[String]) {
         let named = self.clone();
         self.cells.retain(|cell| {
@@ -219,7 +220,7 @@ impl Stage {
 
 const BOTH: [Direction; 2] = [Direction::Up, Direction::Down];
 
-/// Eight cells.
+/// Returns the eight cases of `--quick`.
 pub fn quick(sending: Sending) -> Vec<Stage> {
     let mut cells = Vec::new();
     for size in [64, 1400] {
@@ -247,7 +248,8 @@ pub fn quick(sending: Sending) -> Vec<Stage> {
     vec![plain, fast]
 }
 
-/// The names of the quick cells, as the suite of the test command has them: those of both servers, and those of the fast path.
+/// Returns the names of the `--quick` cases for the test suite: first those for both servers, then those for
+/// the fast path.
 pub fn quick_cells() -> [Vec<String>; 2] {
     let stages = quick(Sending::Plain);
     [false, true].map(|is_fast| {
@@ -258,7 +260,7 @@ pub fn quick_cells() -> [Vec<String>; 2] {
     })
 }
 
-/// Everything.
+/// Returns all cases.
 pub fn full() -> Vec<Stage> {
     vec![
         one_core(),
@@ -280,7 +282,7 @@ pub fn full() -> Vec<Stage> {
     ]
 }
 
-/// Sessions of the crowd; l2tpns has room for no more than [`L2TPNS_CROWD`].
+/// Sessions in the large-table groups. l2tpns supports at most [`L2TPNS_CROWD`].
 const CROWD: u32 = 100_000;
 pub const L2TPNS_CROWD: u32 = 60_000 - 1;
 
@@ -334,7 +336,7 @@ fn several_cores(name: &'static str, cores: usize) -> Stage {
     }
 }
 
-/// A thousand active sessions among a hundred thousand.
+/// Cases with 1,000 active sessions among 100,000.
 fn crowd() -> Stage {
     let mut cells = Vec::new();
     for size in [64, 1400] {
@@ -352,12 +354,12 @@ fn crowd() -> Stage {
     }
 }
 
-/// A rate that no session reaches, Mbit/s.
+/// A rate limit in Mbit/s that no session reaches.
 pub const UNREACHED: u32 = 10_000;
-/// Octets of the packets with which sessions are brought to their rate.
+/// Packet size in the rate limit cases.
 pub const RATE_OCTETS: u16 = 1400;
 
-/// How exact rates are: all sessions at theirs.
+/// Cases for rate limit accuracy, with every session at its limit.
 fn at_rate(name: &'static str, rate: u32, sessions: u32) -> Stage {
     Stage {
         name,
@@ -371,7 +373,7 @@ fn at_rate(name: &'static str, rate: u32, sessions: u32) -> Stage {
     }
 }
 
-/// What it costs to watch over rates: as the cells of one core, with and without.
+/// Cases for the overhead of rate limiting: single-core UDP with and without a limit.
 fn shaped() -> Stage {
     let mut cells = Vec::new();
     for sending in [Sending::Plain, Sending::Gso] {
@@ -391,7 +393,7 @@ fn shaped() -> Stage {
     }
 }
 
-/// The way to the next LNS; that back from there is the same.
+/// Cases for tunnel switching, towards the next LNS only. The return direction takes the same code path.
 fn forwarded() -> Stage {
     let sizes = [(Sending::Plain, 64), (Sending::Plain, 1400), (Sending::Gso, 1400)];
     Stage {
@@ -413,7 +415,7 @@ fn forwarded() -> Stage {
     }
 }
 
-/// What the kernel forwards by itself, beside the slow path, l2tpns and a kernel that only routes.
+/// Cases that compare the fast path with the slow path, l2tpns and plain kernel routing.
 fn fast() -> Stage {
     Stage {
         name: "fast",
@@ -433,7 +435,7 @@ fn fast() -> Stage {
     }
 }
 
-/// L2TPv3 beside L2TPv2, on both paths.
+/// Cases that compare L2TPv3 with L2TPv2, on the fast path and the slow path.
 fn version_3() -> Stage {
     Stage {
         name: "l2tpv3",
@@ -443,7 +445,7 @@ fn version_3() -> Stage {
     }
 }
 
-/// Some thousand active sessions among a hundred thousand.
+/// Fast path cases with 4,000 active sessions among 100,000.
 fn fast_crowd() -> Stage {
     Stage {
         name: "fast-crowd",

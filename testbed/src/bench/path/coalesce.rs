@@ -1,45 +1,50 @@
-//! Puts consecutive TCP segments of one flow together again, for a TUN device with `vnet_hdr` (virtio 1.2 §5.1.6).
+//! Coalesces consecutive TCP segments of one flow into a GSO packet for a TUN device with `vnet_hdr` (virtio
+//! 1.2 §5.1.6).
 //!
-//! Nothing is copied: a run is a header and the places of its payloads. Segments belong together as the kernel's own receive
-//! offload has it: same addresses, ports, acknowledgement, window and options, each of the first one's size where the one
-//! before ends; a shorter one or one with PSH is the last. IPv4 without options only. The checksum of the first segment of
-//! a run is verified, the others' are left to the server's own tests: the kernel computes a new one.
+//! Payloads are not copied: a run consists of a new header and the positions of the payloads. The rules are
+//! those of the kernel's GRO. Segments must have the same addresses, ports, acknowledgement, window and
+//! options, contiguous sequence numbers, and the size of the first segment. A shorter segment or one with PSH
+//! ends the run. Only IPv4 without options is supported.
+//!
+//! Only the first segment's checksum is verified, and the kernel computes a new one. The server's own tests
+//! cover the other checksums.
 
 use super::packet::tcp_checksum_holds;
 
-/// Octets of virtio_net_hdr.
+/// Size of `virtio_net_hdr` in bytes.
 pub const VNET_HEADER: usize = 10;
 const NEEDS_CHECKSUM: u8 = 1;
 const GSO_TCP_IPV4: u8 = 1;
 
 const IP_HEADER: usize = 20;
 const MAX_PACKET: usize = 65_535;
-/// Segments of a run at most; so many slices go to the kernel in one call.
+/// Maximum segments per run, which is also the number of payload slices per system call.
 pub const SEGMENTS: usize = 64;
 const PROTOCOL_TCP: u8 = 6;
-/// Where things stand in the TCP header.
+/// Field offsets in the TCP header.
 const SEQUENCE: usize = 4;
 const FLAGS: usize = 13;
 const CHECKSUM: usize = 16;
 const ACK: u8 = 0x10;
 const PSH: u8 = 0x08;
 
-/// Segments that become one packet: so many of the packets, from the first of those given.
+/// The leading segments of the input that are coalesced into one packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     pub packets: usize,
-    /// What goes before the payloads: virtio_net_hdr, IPv4 and TCP. Of a packet that stays as it is virtio_net_hdr alone.
+    /// The `virtio_net_hdr`, IPv4 and TCP headers that precede the payloads. Only `virtio_net_hdr` for a
+    /// packet that is not coalesced.
     pub header: Vec<u8>,
-    /// Octets at the start of each packet that the header replaces.
+    /// Bytes at the start of each packet that `header` replaces.
     pub skip: usize,
 }
 
-/// A sound server never sends this.
+/// The server corrupted a TCP segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a TCP segment came through the server with a wrong checksum")]
 pub struct WrongChecksum;
 
-/// The run that the first of these packets, at least one, begins.
+/// Returns the run that starts with the first packet. `packets` must not be empty.
 pub fn first_run(packets: &[&[u8]]) -> Result<Run, WrongChecksum> {
     let alone = Run {
         packets: 1,
@@ -78,7 +83,7 @@ pub fn first_run(packets: &[&[u8]]) -> Result<Run, WrongChecksum> {
 #[derive(Clone, Copy, Debug)]
 struct Segment<'a> {
     packet: &'a [u8],
-    /// Octets of both headers, and of what they carry.
+    /// Length of the IP and TCP headers together.
     headers: usize,
     payload: usize,
     sequence: u32,
@@ -89,7 +94,7 @@ impl<'a> Segment<'a> {
     fn parse(packet: &'a [u8]) -> Option<Self> {
         let ip: &[u8; IP_HEADER] = packet.first_chunk()?;
         let total = usize::from(u16::from_be_bytes([ip[2], ip[3]]));
-        // Nothing of a fragment but "don't".
+        // DF may be set, but no other fragment flag and no offset.
         let whole = ip[6] & 0xbf == 0 && ip[7] == 0;
         if ip[0] != 0x45 || ip[9] != PROTOCOL_TCP || !whole || total != packet.len() {
             return None;
@@ -107,7 +112,7 @@ impl<'a> Segment<'a> {
         })
     }
 
-    /// Whether `next` comes right behind `last` in the run that `self` began.
+    /// Whether `next` directly follows `last` in the run that starts with `self`.
     fn continues(&self, last: &Self, next: &Self) -> bool {
         let same = |range: std::ops::Range<usize>| self.packet[range.clone()] == next.packet[range];
         let tcp = |from: usize, to: usize| IP_HEADER + from..IP_HEADER + to;
@@ -116,7 +121,7 @@ impl<'a> Segment<'a> {
             && last.flags & PSH == 0
             && next.payload <= self.payload
             && next.sequence == last.sequence.wrapping_add(last.payload as u32)
-            // Type of service; lifetime and protocol; addresses.
+            // TOS; TTL and protocol; addresses.
             && same(1..2)
             && same(8..10)
             && same(12..20)
@@ -153,7 +158,7 @@ mod tests {
     use super::*;
     use crate::bench::path::packet::{pseudo_sum, sum};
 
-    /// A segment with this payload at this place in its flow.
+    /// Builds a TCP segment with a valid checksum.
     fn segment(port: u16, sequence: u32, flags: u8, payload: &[u8]) -> Vec<u8> {
         let mut packet = vec![0; 52];
         packet[0] = 0x45;
@@ -194,7 +199,7 @@ mod tests {
             .map(|pair| u16::from_ne_bytes([pair[0], pair[1]]))
             .collect();
         assert_eq!(numbers, [52, 4, 20, 16]);
-        // What the kernel makes of it: the checksum over everything from its start.
+        // Complete the checksum as the kernel would, from the start of the TCP header.
         let mut whole = run.header[VNET_HEADER..].to_vec();
         parts.iter().for_each(|part| whole.extend_from_slice(&part[52..]));
         let checksum = !sum(0, &whole[20..]);

@@ -1,4 +1,4 @@
-//! Which cores the server under test has, and which the load and everything else.
+//! Divides the CPU cores between the server under test and the load, and pins threads.
 
 use std::fmt;
 
@@ -9,18 +9,18 @@ use nix::unistd::Pid;
 /// A division of the cores that this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cores {
-    /// The server's alone, where there are enough.
+    /// Reserved for the server, if the machine has enough cores.
     pub server: Vec<usize>,
-    /// Of generator, receivers and simulator. Never empty.
+    /// Cores for the generator, the receivers and the simulator. Never empty.
     pub others: Vec<usize>,
 }
 
 impl Cores {
-    /// Gives the server the last `wanted` of the cores that this process had at its start, `all`.
+    /// Gives the server the last `wanted` cores of `all`, the process's initial affinity set.
     pub fn divide(all: &[usize], wanted: usize) -> Self {
         let first = all.len().saturating_sub(wanted);
         let server = all[first..].to_vec();
-        // With one core there is nothing to divide; the figures then say little, but they come.
+        // With too few cores, all are shared. The benchmark still runs, but its results mean little.
         let others = if first == 0 { all } else { &all[..first] };
         Self {
             server,
@@ -28,7 +28,7 @@ impl Cores {
         }
     }
 
-    /// The server's cores as taskset takes them.
+    /// Formats the server's cores for `taskset -c`.
     pub fn server_list(&self) -> String {
         let names: Vec<String> = self.server.iter().map(ToString::to_string).collect();
         names.join(",")
@@ -53,7 +53,7 @@ pub fn allowed() -> Result<Vec<usize>> {
         .collect())
 }
 
-/// Pins the calling thread; those it starts inherit it.
+/// Pins the calling thread. Threads and processes that it starts inherit the affinity.
 pub fn pin(cores: &[usize]) -> Result<()> {
     pin_thread(0, cores)
 }

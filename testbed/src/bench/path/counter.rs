@@ -1,7 +1,7 @@
-//! Counts what arrives at an interface, from outside its namespace and without taking part in it.
+//! Reads an interface's receive counters from outside its namespace, without touching the packets.
 //!
-//! The interface counts a super-packet once, with its octets: the headers before the UDP payload once, the payload of all
-//! its datagrams. So the payload that has arrived follows from both counts exactly.
+//! A GSO super-packet is counted as one packet, with one set of headers and the payload of all its datagrams.
+//! The received UDP payload therefore follows exactly from the byte and packet counts.
 
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -13,20 +13,20 @@ use holdfast_lab::namespace::Namespace;
 /// Ethernet, IPv4 and UDP.
 pub const OUTER_HEADERS: u64 = 14 + 20 + 8;
 
-/// An interface's counts, read by way of a file that belongs to its namespace.
+/// Reads an interface's counters through a `/proc/net/dev` file that was opened in its namespace.
 #[derive(Debug)]
 pub struct Counter {
     file: Mutex<File>,
     interface: String,
 }
 
-/// What an interface has received.
+/// Receive counters of an interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arrived {
     pub octets: u64,
-    /// Packets, or super-packets.
+    /// A super-packet counts as one packet.
     pub packets: u64,
-    /// What the interface itself had to drop.
+    /// Packets that the interface dropped.
     pub dropped: u64,
 }
 
@@ -39,7 +39,7 @@ impl Arrived {
         }
     }
 
-    /// Octets of UDP payload.
+    /// Returns the bytes of UDP payload.
     pub fn payload(self) -> u64 {
         self.octets.saturating_sub(self.packets * OUTER_HEADERS)
     }
@@ -66,7 +66,7 @@ impl Counter {
     }
 }
 
-/// The receive side of a line of `/proc/net/dev`.
+/// Parses an interface's receive counters from `/proc/net/dev`.
 fn parse(text: &str, interface: &str) -> Option<Arrived> {
     let lines = text.lines().filter_map(|line| line.split_once(':'));
     let (_, counts) = lines.into_iter().find(|(name, _)| name.trim() == interface)?;
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_super_packet_counts_its_headers_once() {
-        // One of 99 datagrams of 100 octets, one alone.
+        // One super-packet of 99 datagrams and one single datagram, each datagram with 100 bytes.
         assert_eq!(parse(TEXT, "eth0").unwrap().payload(), 100 * 100);
     }
 }

@@ -1,25 +1,26 @@
-//! Processor time: of the server's process, and of the whole machine, since soft interrupts of a pinned server run elsewhere.
+//! Reads the CPU time of the server's process and of the whole machine. The machine's total matters because a
+//! pinned server's softirqs also run on other cores.
 
 use std::fs;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
 
-/// USER_HZ, which is 100 on every machine that Linux supports here.
+/// USER_HZ, which is 100 on all supported architectures.
 const TICKS_A_SECOND: f64 = 100.0;
 
-/// Seconds used up to a moment.
+/// Cumulative CPU time in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Used {
-    /// The process in user space, and in the kernel.
+    /// The process's time in user space. `system` is its time in the kernel.
     pub user: f64,
     pub system: f64,
-    /// The whole machine, whatever for.
+    /// Busy time of the whole machine.
     pub machine: f64,
 }
 
 impl Used {
-    /// Up to now.
+    /// Reads the current totals.
     pub fn now(pid: u32) -> Result<Self> {
         let read = |path: String| fs::read_to_string(&path).map_err(|source| Error::io(&path, source));
         let (user, system) = process(&read(format!("/proc/{pid}/stat"))?)
@@ -42,7 +43,7 @@ impl Used {
     }
 }
 
-/// How urgent this process is, from -20 to 19 (nice(1)).
+/// Returns this process's nice value, from -20 to 19 (nice(1)).
 pub fn own_niceness() -> Result<i32> {
     let path = "/proc/self/stat";
     let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
@@ -54,11 +55,11 @@ fn niceness(stat: &str) -> Option<i32> {
     rest.split_whitespace().nth(16)?.parse().ok()
 }
 
-/// How long the threads of a process have run, to the nanosecond.
+/// Returns the CPU time of all threads of a process, with nanosecond resolution.
 pub fn ran(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/task");
     let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
-    // A thread that has just ended is missed by as much as it ran.
+    // The time of threads that have exited is not included.
     let stats = threads
         .flatten()
         .filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
@@ -66,7 +67,7 @@ pub fn ran(pid: u32) -> Result<Duration> {
     Ok(Duration::from_nanos(nanoseconds.sum()))
 }
 
-/// Ticks of some cores up to a moment.
+/// Cumulative busy and total ticks of a set of cores.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Cores {
     busy: f64,
@@ -74,14 +75,14 @@ pub struct Cores {
 }
 
 impl Cores {
-    /// Up to now.
+    /// Reads the current totals.
     pub fn now(cores: &[usize]) -> Result<Self> {
         let path = "/proc/stat";
         let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
         Ok(of_cores(&stat, cores))
     }
 
-    /// Percent of the time since then that they were busy.
+    /// Returns the cores' utilization since `before`, in percent.
     pub fn busy_since(self, before: Self) -> f64 {
         100.0 * (self.busy - before.busy) / (self.all - before.all).max(1.0)
     }
@@ -110,7 +111,7 @@ fn of_cores(stat: &str, cores: &[usize]) -> Cores {
     sum
 }
 
-/// utime and stime of a `/proc/PID/stat`, whose second field may hold anything.
+/// Parses utime and stime from `/proc/PID/stat`, whose second field may contain any character.
 fn process(stat: &str) -> Option<(f64, f64)> {
     let (_, rest) = stat.rsplit_once(") ")?;
     let mut fields = rest.split_whitespace();
@@ -119,7 +120,8 @@ fn process(stat: &str) -> Option<(f64, f64)> {
     Some((user / TICKS_A_SECOND, system / TICKS_A_SECOND))
 }
 
-/// The busy time of a `/proc/stat`: all but idle, iowait and what the guest columns count twice.
+/// Parses the busy time from `/proc/stat`. Excludes idle, iowait and the guest columns, which other columns
+/// already include.
 fn machine(stat: &str) -> Option<f64> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line

@@ -1,4 +1,4 @@
-//! What the kernel forwards by itself, measured with a [wheel](super::wheel), and who is measured beside it in the same way.
+//! Measures the fast path, and the servers that it is compared with, using a [frame loop](super::wheel).
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -19,7 +19,7 @@ use super::sessions::Subscriber;
 use super::stand::{RATE, Stand, higher, lower, reading};
 use super::wheel::{self, Load, Member, Threads, Turned};
 
-/// Measures a server with its sessions.
+/// Runs one frame loop case on a server whose sessions are up.
 pub fn measure(stand: &Stand<'_>, wheel: &Wheel) -> Result<Vec<Reading>> {
     let Some(threads) = stand.threads else {
         return Ok(Vec::new());
@@ -52,7 +52,7 @@ pub fn members(subscribers: &[Subscriber]) -> Vec<Member> {
     subscribers.iter().map(member).collect()
 }
 
-/// Gives them addresses of the prefixes that the node has given them.
+/// Gives each session an IPv6 address from the link prefix that the node assigned to it.
 pub fn move_to_ipv6<'a>(
     members: impl IntoIterator<Item = &'a mut Member>,
     node: &NodeUnderTest,
@@ -72,10 +72,10 @@ pub fn move_to_ipv6<'a>(
     Ok(())
 }
 
-/// The part of the packets that took the fast path.
+/// Name of the metric for the share of packets that took the fast path.
 pub const BY_KERNEL: &str = "by-kernel";
 
-/// Packets that have taken the fast path, where there is one.
+/// Returns the fast path's packet count, or `None` if the server has no fast path.
 pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
     let Server::Holdfast(node) = server else {
         return Ok(None);
@@ -88,7 +88,7 @@ pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
     Ok(Some(fast.packets))
 }
 
-/// What part of so many packets they were since then.
+/// Returns the percentage of `packets` that took the fast path since the count was `before`.
 pub fn part_since(server: &Server, before: Option<u64>, packets: u64) -> Result<Option<Reading>> {
     let both = before.zip(by_kernel(server)?);
     Ok(both.map(|(before, after)| {
@@ -97,7 +97,7 @@ pub fn part_since(server: &Server, before: Option<u64>, packets: u64) -> Result<
     }))
 }
 
-/// Measures the kernel as it routes the same packets bare, without any LNS.
+/// Measures plain kernel routing of the same packets, without L2TP or an LNS.
 pub fn plain(plan: &Plan, bed: &Bed, threads: &Threads, wheel: &Wheel) -> Result<Vec<Reading>> {
     if wheel.ipv6 {
         return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! The first packet each way is looked at in full, before any are only counted.
+//! Verifies the contents of one packet in each direction. The measurements that follow only count packets.
 
 use std::net::{SocketAddr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
@@ -12,11 +12,11 @@ use super::packet::{HEADERS, data_message, udp};
 use super::sessions::Sessions;
 
 const PAYLOAD: &[u8] = b"one packet that is looked at in full";
-/// Behind the pings of a hundred thousand sessions a packet may be lost.
+/// A packet may be lost right after the pings of 100,000 sessions.
 const ATTEMPTS: u32 = 3;
 
-/// Sends one packet each way and sees that it arrives unharmed; the octets that the server puts before a packet on its way
-/// down.
+/// Checks that one packet in each direction arrives intact. Returns the server's downstream encapsulation
+/// overhead in bytes.
 pub fn overhead(bed: &Bed, sessions: &Sessions) -> Result<usize> {
     let mut found = look(bed, sessions);
     for _ in 1..ATTEMPTS {

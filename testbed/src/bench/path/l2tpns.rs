@@ -1,4 +1,4 @@
-//! l2tpns as the peer to measure against, with a RADIUS server that lets everybody in.
+//! Runs l2tpns for comparison, with a RADIUS server that accepts every user.
 
 use holdfast_host::Result;
 use holdfast_lab::l2tpns;
@@ -14,10 +14,10 @@ pub struct L2tpns {
 }
 
 impl L2tpns {
-    /// Starts it on these cores and waits until it answers LACs.
+    /// Starts l2tpns on `cores` and waits until it answers LACs.
     pub fn start(bed: &Bed, cores: &str) -> Result<Self> {
         let radius = Radius::start_in(&bed.server, FIRST_SUBSCRIBER)?;
-        // Its pool is not used, but it wants one.
+        // l2tpns requires a pool, although RADIUS assigns the addresses.
         let server = l2tpns::L2tpns::start(
             &bed.server,
             &startup_config(),
@@ -32,7 +32,7 @@ impl L2tpns {
     }
 }
 
-/// Like Holdfast, it uses CHAP and sends accounting records.
+/// Returns the l2tpns configuration. Like Holdfast, l2tpns uses CHAP and sends accounting records.
 fn startup_config() -> String {
     format!(
         "set debug 1\n\

@@ -1,9 +1,10 @@
-//! What the generator sends: lanes of prepared messages for some subscribers, or for the kernel's own forwarding.
+//! Builds the UDP messages that the generator sends, for subscriber sessions or for plain kernel routing.
 //!
-//! *Plain* load is single datagrams on the wire. Where all of a lane have one size and one destination the sender hands them
-//! to its kernel in trains, which cuts them before the veth: so they come to the server's interface as from a network card
-//! that interrupts once for some packets, not once for each. A veth without that polls for every single packet, and
-//! receive offload, which works within one poll, would never find two. *GSO* load crosses the veth uncut.
+//! *Plain* load consists of single datagrams on the wire. If all datagrams of a socket have the same size and
+//! destination, the sender passes them to its kernel in batches ("trains"), which the kernel segments before
+//! the veth. They then reach the server as they would from a NIC with interrupt coalescing. Otherwise the
+//! veth would poll once per packet, and GRO, which works within one poll, could never merge two. *GSO* load
+//! crosses the veth unsegmented.
 
 use std::net::{SocketAddr, SocketAddrV4, UdpSocket};
 
@@ -20,29 +21,28 @@ use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
 use super::udp::Path;
 
-/// The port that subscribers have.
+/// UDP port of the load on the subscriber side.
 pub const SUBSCRIBER_PORT: u16 = 4000;
-/// Where the core's load comes from.
+/// Source port of the downstream load.
 pub const CORE_PORT: u16 = 4000;
-/// Datagrams of one burst at most; the kernel's older limit.
+/// Maximum datagrams per GSO burst, which is the limit of older kernels.
 const BURST: usize = 64;
-/// Octets of one burst at most.
 const BURST_OCTETS: usize = 65_000;
-/// Datagrams of a lane at least, so that batches are full.
+/// Minimum datagrams prepared per socket, so that batches are full.
 const ROUND: usize = 64;
 
-/// What load looks like.
+/// Direction, send mode and packet size of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     pub direction: Direction,
     pub sending: Sending,
     pub size: Size,
-    /// Datagrams of a train of plain load.
+    /// Datagrams per batch of plain load.
     pub train: usize,
 }
 
 impl Shape {
-    /// How many datagrams, of so many subscribers, leave in one message.
+    /// Returns the number of datagrams per message to the kernel.
     fn datagrams(self, subscribers: usize, octets: usize) -> usize {
         let one_destination = self.direction == Direction::Up || subscribers == 1;
         match (self.sending, self.size) {
@@ -52,7 +52,7 @@ impl Shape {
         }
     }
 
-    /// Octets of a datagram when it is sent.
+    /// Returns the UDP payload size of a datagram as the generator sends it.
     fn octets(self) -> usize {
         let inner = self.size.sequence()[0];
         match self.direction {
@@ -70,7 +70,7 @@ fn load(lanes: Vec<Lane>, octets: usize, datagrams: usize) -> Load {
     }
 }
 
-/// Load for these subscribers. `overhead`: octets that the server puts before an inner packet.
+/// Builds the load for `subscribers`. `overhead` is the server's downstream encapsulation in bytes.
 pub fn path<'a>(
     bed: &'a Bed,
     sessions: &Sessions,
@@ -89,7 +89,7 @@ pub fn path<'a>(
         Direction::Down => (&bed.at_lac, (HEADERS + overhead) as i64),
     };
     bed.set_sender_segmentation(shape.sending == Sending::Gso)?;
-    // A LAC's lane has some of the subscribers, the core's all of them.
+    // Upstream, each LAC's socket serves some of the subscribers. Downstream, one socket serves all of them.
     let datagrams = shape.datagrams(subscribers.len(), shape.octets());
     let load = load(lanes, shape.octets(), datagrams);
     Ok(Path {
@@ -100,14 +100,16 @@ pub fn path<'a>(
     })
 }
 
-/// Load straight through the kernel's own forwarding, no server: what generator, veths and counter can do.
+/// Builds a load for plain kernel routing without a server, to find the limit of the generator, the veths and
+/// the counter.
 pub fn bare_path<'a>(
     bed: &'a Bed,
     lacs: &[LacSockets],
     shape: Shape,
     places: &'a [usize],
 ) -> Result<Path<'a>> {
-    // What a LAC sends and gets, or its sockets would not know it for load.
+    // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
+    // load.
     let ids = CallIds {
         is_v3: false,
         lac: 0,
@@ -149,12 +151,12 @@ pub fn bare_path<'a>(
     })
 }
 
-/// Datagrams of a burst.
+/// Returns how many datagrams of this size fit in a GSO burst.
 fn burst(octets: usize) -> usize {
     (BURST_OCTETS / octets).clamp(1, BURST)
 }
 
-/// A lane for each LAC that has one of these subscribers.
+/// Builds the upstream load of each LAC that has one of `subscribers`.
 fn up_lanes(lacs: &[LacSockets], subscribers: &[Subscriber], shape: Shape) -> Result<Vec<Lane>> {
     let mut lanes = Vec::new();
     for (number, lac) in lacs.iter().enumerate() {
@@ -195,8 +197,8 @@ fn down_lane(bed: &Bed, subscribers: &[Subscriber], shape: Shape) -> Result<Lane
     })
 }
 
-/// One datagram after the other, of one subscriber after the other, in the sizes of the shape; as many of them in a message
-/// as the shape has it. A burst is of one subscriber.
+/// Builds datagrams round-robin over the subscribers and the packet sizes, and groups them into messages as
+/// `shape` requires. A GSO burst belongs to one subscriber.
 fn messages(
     subscribers: &[&Subscriber],
     shape: Shape,
@@ -221,7 +223,7 @@ fn messages(
         };
         return (0..cycle * (ROUND / together).max(1)).map(burst).collect();
     }
-    // Whole cycles and whole trains.
+    // The count must be a multiple of both the cycle length and the batch size.
     let cycles = (1..).find(|cycles| cycle * cycles >= ROUND && (cycle * cycles).is_multiple_of(together));
     let count = cycle * cycles.expect("a train's length of cycles is a whole number of trains");
     let train = |first: usize| {
@@ -234,7 +236,7 @@ fn messages(
     (0..count).step_by(together).filter_map(train).collect()
 }
 
-/// A socket to send from in the core or as a LAC that nobody knows.
+/// Binds a sending socket in the core, or in the LAC namespace outside any tunnel.
 fn sender(namespace: &Namespace, port: Option<u16>) -> Result<UdpSocket> {
     let bound = namespace.enter(|| UdpSocket::bind(("0.0.0.0", port.unwrap_or(0))))?;
     bound.map_err(|source| Error::io("a socket in the core", source))

@@ -1,6 +1,6 @@
-//! How long a packet takes through the server: probes at a steady pace, alone or beside load.
+//! Measures one-way latency through the server with probes at a fixed rate, with or without background load.
 //!
-//! One thread sends and receives and never sleeps, so that waking it up is no part of what it measures.
+//! One busy-polling thread sends and receives, so that its wake-up time does not affect the result.
 
 use std::net::{SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
@@ -15,39 +15,38 @@ use super::packet::{data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::PROBE_TOS;
 
-/// Probes a second.
 const PACE: u64 = 1000;
-/// Probes before those that count.
+/// Initial probes that are excluded from the result.
 const WARM_UP: usize = 100;
-/// The ports of the probes, which the load does not use.
+/// UDP port of the probes. The load does not use it.
 const PORT: u16 = 4701;
-/// Octets of a probe's inner packet.
+/// Size of a probe's inner packet.
 const OCTETS: usize = 64;
-/// What has not come back by then is lost.
+/// How long to wait for outstanding probes before they count as lost.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// What the probes found.
+/// Result of a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Latency {
     /// Microseconds.
     pub p50: f64,
     pub p99: f64,
-    /// Part of the probes that never came.
+    /// Fraction of the probes that were lost.
     pub lost: f64,
-    /// All that were sent, those before them too.
+    /// Number of probes sent, including the warm-up.
     pub sent: usize,
 }
 
-/// Where probes leave and where they arrive.
+/// The sockets that send and receive the probes.
 struct Way {
     from: UdpSocket,
     to: SocketAddrV4,
     at: UdpSocket,
-    /// Of a probe with this number.
+    /// Builds the probe with the given sequence number.
     datagram: Box<dyn Fn(u64) -> Vec<u8> + Send>,
 }
 
-/// Sends probes for a time from a thread on this core.
+/// Sends probes for `time` from a thread pinned to `core`.
 pub fn measure(
     bed: &Bed,
     sessions: &Sessions,
@@ -96,7 +95,7 @@ fn way(bed: &Bed, sessions: &Sessions, direction: Direction) -> Result<Way> {
             from: core,
             to: SocketAddrV4::new(subscriber.address, PORT),
             at: probe,
-            // The number stands at the end of the data message that this becomes.
+            // The sequence number comes last, so it also ends the L2TP data message.
             datagram: Box::new(|number| [vec![0; OCTETS - 36], number.to_be_bytes().to_vec()].concat()),
         },
     })
@@ -114,7 +113,7 @@ fn uplink(subscriber: &Subscriber, number: u64) -> Vec<u8> {
     )
 }
 
-/// The delay of each of so many probes; absent: lost.
+/// Sends `count` probes and returns the delay of each, or `None` for a lost probe.
 fn probe(way: &Way, count: usize) -> Result<Vec<Option<Duration>>> {
     let io = |source| Error::io("a probe", source);
     let mut sent: Vec<Instant> = Vec::with_capacity(count);
@@ -151,7 +150,7 @@ fn probe(way: &Way, count: usize) -> Result<Vec<Option<Duration>>> {
     Ok(delays)
 }
 
-/// Percentiles by nearest rank; a lost probe counts as one that took for ever, as far as the percentile reaches it.
+/// Computes nearest-rank percentiles. A lost probe counts as a delay of `PATIENCE`.
 fn evaluate(delays: &[Option<Duration>]) -> Latency {
     let lost = delays.iter().filter(|delay| delay.is_none()).count();
     let mut micros: Vec<f64> = delays

@@ -1,4 +1,5 @@
-//! The generator: threads that send prepared messages at a rate, all of them plain datagrams or all of them GSO bursts.
+//! UDP traffic generator: threads that send prepared messages at a given rate, either as plain datagrams or
+//! as GSO bursts.
 
 use std::io::IoSlice;
 use std::net::{SocketAddrV4, UdpSocket};
@@ -14,48 +15,49 @@ use nix::sys::time::TimeVal;
 
 use super::cores;
 
-/// Messages in one sendmmsg at most, single datagrams: a router's train on one link is no longer.
+/// Maximum single datagrams per `sendmmsg`. A router does not send longer packet trains on one link.
 const BATCH: usize = 16;
-/// The same of bursts, which are trains themselves.
+/// Maximum GSO bursts per `sendmmsg`. Each burst is already a packet train.
 const BATCH_OF_BURSTS: usize = 1;
 
-/// What one socket sends, round and round.
+/// A socket and the messages that it sends cyclically.
 #[derive(Debug)]
 pub struct Lane {
     pub socket: UdpSocket,
     pub messages: Vec<Message>,
 }
 
-/// What one message to the kernel holds.
+/// One message for `sendmmsg`: a datagram or a GSO burst.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub octets: Vec<u8>,
     pub to: SocketAddrV4,
 }
 
-/// All that is sent in one measurement.
+/// The traffic of one measurement.
 #[derive(Debug)]
 pub struct Load {
     pub lanes: Vec<Lane>,
-    /// Octets of each datagram of a burst; absent: each message is one datagram.
+    /// GSO segment size in bytes. `None` if each message is one datagram.
     pub segment: Option<u16>,
-    /// Datagrams of a message.
+    /// Datagrams per message.
     pub datagrams: u32,
 }
 
-/// What the generator did.
+/// Totals of one generator run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Sent {
     pub datagrams: u64,
-    /// Octets of UDP payload.
+    /// Bytes of UDP payload.
     pub payload: u64,
     pub seconds: f64,
-    /// Of the generator's threads in user space, which is mostly waiting for the next moment to send.
+    /// User CPU time of the generator's threads, mostly spent spinning until the next send.
     pub user_seconds: f64,
 }
 
 impl Load {
-    /// Sends at `rate` datagrams a second from one thread on each of `places`; infinity for as fast as it goes.
+    /// Sends `rate` datagrams per second in total, with one thread on each core in `places`. An infinite rate
+    /// sends as fast as possible.
     pub fn run(&self, places: &[usize], rate: f64, time: Duration) -> Result<Sent> {
         let barrier = Barrier::new(places.len());
         let share = rate / places.len() as f64;
@@ -122,7 +124,7 @@ impl Load {
     }
 }
 
-/// One socket's messages as the system call takes them.
+/// One socket's messages in the form that `sendmmsg` takes.
 struct Prepared<'a> {
     socket: i32,
     slices: Vec<[IoSlice<'a>; 1]>,
@@ -140,7 +142,7 @@ struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    /// Threads begin at different places of the round.
+    /// Creates the sender for thread `number`. Each thread starts at a different position in the cycle.
     fn new(load: &'a Load, number: usize) -> Self {
         let prepare = |lane: &'a Lane| Prepared {
             socket: lane.socket.as_raw_fd(),
@@ -166,7 +168,8 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// `behind`: the part of the time between two messages by which the first one is put off, so that threads are out of step.
+    /// Sends at `rate` for `time`. `behind` delays the first message by that fraction of the send interval,
+    /// to stagger the threads.
     fn run(&mut self, rate: f64, behind: f64, time: Duration) -> Result<Sent> {
         let batch = self.segment.map_or(BATCH, |_| BATCH_OF_BURSTS);
         let messages_a_second = rate / f64::from(self.datagrams);
@@ -194,7 +197,7 @@ impl<'a> Sender<'a> {
         })
     }
 
-    /// Sends up to `wanted` messages of the next lane; how many, and their octets.
+    /// Sends up to `wanted` messages on the next socket. Returns the number of messages and bytes sent.
     fn send(&mut self, wanted: usize) -> Result<(u64, u64)> {
         let turn = self.lane;
         self.lane = (turn + 1) % self.lanes.len();
@@ -222,7 +225,7 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// Of the calling thread.
+/// Returns the user CPU time of the calling thread.
 fn user_seconds() -> f64 {
     let seconds = |time: TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
     getrusage(UsageWho::RUSAGE_THREAD).map_or(0.0, |usage| seconds(usage.user_time()))

@@ -1,4 +1,5 @@
-//! The data path beside l2tpns's: both servers in turn on the same cores, in namespaces of one machine.
+//! Forwarding benchmarks. Holdfast and l2tpns run alternately on the same cores, in network namespaces of one
+//! machine.
 
 mod aggregate;
 mod anchored;

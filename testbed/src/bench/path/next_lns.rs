@@ -1,4 +1,4 @@
-//! The LNS in the core to which Holdfast passes the sessions on.
+//! The next LNS for the tunnel switching benchmark. It runs in the core namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,15 +9,15 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 use super::bed::{Bed, CORE};
 
-/// Where it listens.
+/// Listen address of the next LNS.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
 
-/// What the server under test says of it.
+/// Returns the configuration that makes the server under test switch sessions to the next LNS.
 pub fn sections() -> String {
     next_lns::sections(ADDRESS)
 }
 
-/// Starts it, on the cores that are not the server's.
+/// Starts the next LNS on the cores that the server does not use.
 pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
     bed.core.ip(&format!("addr replace {ADDRESS}/24 dev eth0"))?;
     let settings = Settings {
@@ -31,7 +31,8 @@ pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
     Ok(node)
 }
 
-/// While this lives the LNS does nothing, so that what arrives is counted and dropped at the cost of a full socket.
+/// Keeps the next LNS frozen until dropped. Its interface still counts packets, and its full socket drops
+/// them cheaply.
 pub struct Asleep<'a>(&'a NodeUnderTest);
 
 impl<'a> Asleep<'a> {
@@ -43,7 +44,7 @@ impl<'a> Asleep<'a> {
 
 impl Drop for Asleep<'_> {
     fn drop(&mut self) {
-        // One that cannot be woken has ended, which the next cell shows.
+        // Thawing fails only if the process has exited, which the next case detects.
         let _ = self.0.daemon.thaw();
     }
 }

@@ -1,4 +1,5 @@
-//! `bench` without `--setup`, `--hold` and `--cluster`: what of the data path is measured, and where the results go.
+//! Command-line options of the forwarding benchmarks (`bench` without `--setup`, `--hold` or `--cluster`):
+//! case selection and output.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,7 @@ use super::server::Kind;
 use super::table;
 use super::udp::Times;
 
-/// Programs that the bench calls and the packages that bring them.
+/// Required programs and their Debian packages.
 const NEEDED: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("ethtool", "ethtool"),
@@ -35,7 +36,7 @@ const FULL: Times = Times {
     steady: Duration::from_secs(1),
 };
 
-/// See the module.
+/// Options of the forwarding benchmarks.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PathOptions {
     /// Run only eight forwarding cases: 64 and 1400 bytes, TCP and fast path, upstream and downstream
@@ -64,7 +65,7 @@ pub struct PathOptions {
 }
 
 impl PathOptions {
-    /// Measures and prints; `json` is the file for the results.
+    /// Runs the selected cases and prints the results. Also writes them to the file `json`, if given.
     pub fn run(&self, program: &Path, json: Option<&Path>) -> Result<ExitCode> {
         if !nix::unistd::Uid::effective().is_root() {
             return Err(Error::unmet(

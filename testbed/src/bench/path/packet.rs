@@ -1,4 +1,4 @@
-//! The packets of the load: IPv4 with UDP, and the L2TP data message around one.
+//! Builds and parses the load's packets: UDP over IPv4 or IPv6, and L2TP data messages.
 
 use std::net::{Ipv4Addr, SocketAddrV4, SocketAddrV6};
 
@@ -7,7 +7,7 @@ use holdfast_ppp_client::packet::{PROTOCOL_IPV4, split};
 
 const IP_HEADER: usize = 20;
 const IPV6_HEADER: usize = 40;
-/// Octets of the headers of the smallest packet of the load.
+/// Size of the IPv4 and UDP headers.
 pub const HEADERS: usize = IP_HEADER + 8;
 const PROTOCOL_UDP: u8 = 17;
 const DONT_FRAGMENT: u8 = 0x40;
@@ -16,13 +16,14 @@ const DATA_FLAGS: [u8; 2] = [0x00, 0x02];
 /// Bits of a message's first octet.
 const CONTROL: u8 = 0x80;
 const LENGTH: u8 = 0x40;
-/// PPP's address and control fields and its number for IPv4.
+/// The PPP address and control fields, and the protocol number of IPv4.
 const PPP_IPV4: [u8; 4] = [0xff, 0x03, 0x00, 0x21];
 pub const PPP_IPV6: [u8; 2] = [0x00, 0x57];
-/// What stands before the IP packet in a data message of ours. L2TPv3 over UDP without a cookie has as many bytes.
+/// Size of the L2TP and PPP headers in the generator's data messages. It is the same for L2TPv3 over UDP
+/// without a cookie.
 pub const ENCAPSULATION: usize = 10;
 
-/// A UDP datagram in an IPv4 packet of `length` octets, both checksums right. `tos` marks it.
+/// Builds an IPv4 UDP packet of `length` bytes with valid checksums.
 pub fn udp(
     source: SocketAddrV4,
     destination: SocketAddrV4,
@@ -54,7 +55,7 @@ pub fn udp(
     packet
 }
 
-/// The same in IPv6.
+/// Builds an IPv6 UDP packet of `length` bytes with a valid checksum.
 pub fn udp6(source: SocketAddrV6, destination: SocketAddrV6, length: usize, payload: &[u8]) -> Vec<u8> {
     let mut packet = vec![0; length.max(IPV6_HEADER + 8 + payload.len())];
     let (ip, datagram) = packet.split_at_mut(IPV6_HEADER);
@@ -86,7 +87,7 @@ pub fn data_message(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
     message
 }
 
-/// What [`data_message`] puts before the packet.
+/// Returns the L2TP and PPP headers for [`data_message`].
 pub fn data_header(ids: &CallIds) -> [u8; ENCAPSULATION] {
     if ids.is_v3 {
         let ([a, b], [c, d]) = (ids.peer_tunnel.to_be_bytes(), ids.peer_session.to_be_bytes());
@@ -111,7 +112,7 @@ pub fn inner_packet(message: &[u8]) -> Option<&[u8]> {
     (frame.protocol == PROTOCOL_IPV4).then_some(frame.information)
 }
 
-/// The address `number` places after `first`.
+/// Returns the address `first + number`.
 pub fn address(first: Ipv4Addr, number: u32) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(first) + number)
 }
@@ -125,12 +126,12 @@ fn udp_sum(packet: &[u8]) -> u16 {
     )
 }
 
-/// The sum of the pseudo-header of so many octets behind this IPv4 header.
+/// Returns the pseudo-header sum for an IPv4 header with `length` bytes of payload.
 pub fn pseudo_sum(ip: &[u8], length: u16) -> u16 {
     sum(u32::from(ip[9]) + u32::from(length), &ip[12..20])
 }
 
-/// Whether the checksum of an IPv4 packet with TCP, no options before that, is right.
+/// Whether the TCP checksum of an IPv4 packet without IP options is valid.
 pub fn tcp_checksum_holds(packet: &[u8]) -> bool {
     let length = u16::try_from(packet.len() - IP_HEADER).expect("no packet is longer");
     let pseudo = pseudo_sum(&packet[..IP_HEADER], length);

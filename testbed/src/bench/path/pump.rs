@@ -1,8 +1,9 @@
-//! Moves IP packets between a TUN device and data messages of one session, as fast as offload allows.
+//! Forwards IP packets between a TUN device and the L2TP data messages of one session, using GSO and GRO.
 //!
-//! In the LACs' namespace it makes a real TCP endpoint out of the kernel: its packets leave the device as super-packets, are
-//! cut into segments and sent by UDP_SEGMENT; what comes back by UDP_GRO is put together again and written to the device. In
-//! the server's place it is the bare forwarder, which shows what offload alone allows: no table, no check, no counter.
+//! In the LAC namespace, this makes the kernel a real TCP endpoint. Super-packets from the device are
+//! segmented and sent with UDP_SEGMENT. Packets received with UDP_GRO are coalesced and written to the
+//! device. In place of the server, it is the "bare forwarder": a baseline with offloads but no session table,
+//! checks or counters.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{SocketAddrV4, UdpSocket};
@@ -23,28 +24,28 @@ use super::coalesce::{self, Run, first_run};
 use super::cores;
 use super::packet::{ENCAPSULATION, inner_packet};
 
-/// Octets of a super-packet, and of a burst.
+/// Buffer size for a super-packet or a received burst.
 const SUPER_PACKET: usize = 65_535;
-/// Octets of an inner packet; so that no outer packet is ever cut in two.
+/// MTU for inner packets, small enough that outer packets are never fragmented.
 pub const MTU: u16 = 1400;
-/// Segments of a burst at most; the kernel's older limit.
+/// Maximum segments per burst, which is the limit of older kernels.
 const SEGMENTS: usize = 64;
-/// Octets of a burst at most: what fits in a UDP datagram.
+/// Maximum bytes per burst, so that it fits in a UDP datagram.
 const BURST: usize = 65_000;
-/// How soon the end is noticed, milliseconds.
+/// How often an idle thread checks the stop flag.
 const TICK: u16 = 100;
 
-/// Where a pump takes packets from and puts them.
+/// The L2TP side of a [`Pump`].
 #[derive(Debug)]
 pub struct Ends {
-    /// In the namespace of its device.
+    /// Must be in the same namespace as the TUN device.
     pub socket: UdpSocket,
     pub peer: SocketAddrV4,
-    /// What goes before a packet for the peer.
+    /// The L2TP and PPP headers of packets to the peer.
     pub header: [u8; ENCAPSULATION],
 }
 
-/// A running pump; it ends when dropped, and its device with it.
+/// A running forwarder. Dropping it stops its threads and removes the TUN device.
 #[derive(Debug)]
 pub struct Pump {
     stop: Arc<AtomicBool>,
@@ -52,7 +53,7 @@ pub struct Pump {
 }
 
 impl Pump {
-    /// Makes the device `name` and starts a thread for each direction on these cores.
+    /// Creates the TUN device `name` and starts one thread per direction, on the cores in `places`.
     pub fn start(namespace: &Namespace, name: &str, ends: Ends, places: [usize; 2]) -> Result<Self> {
         let io = |source| Error::io("the pump", source);
         let device = namespace.enter(|| {
@@ -83,7 +84,7 @@ impl Pump {
         })
     }
 
-    /// An error if a thread has given up.
+    /// Returns the error of a thread that has failed.
     pub fn check(&mut self) -> Result<()> {
         let Some(position) = self.threads.iter().position(JoinHandle::is_finished) else {
             return Ok(());
@@ -101,7 +102,7 @@ impl Drop for Pump {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // Who cares for the outcome has asked for it.
+            // Callers get errors from `check`.
             let _ = thread.join();
         }
     }
@@ -114,7 +115,7 @@ fn spawn(core: usize, work: impl FnOnce() -> io::Result<()> + Send + 'static) ->
     })
 }
 
-/// From the device to the peer.
+/// Forwards packets from the device to the peer.
 fn outward(device: &SyncDevice, ends: &Ends, stop: &AtomicBool) -> io::Result<()> {
     let mut super_packet = vec![0; VIRTIO_NET_HDR_LEN + SUPER_PACKET];
     let mut segments = vec![vec![0; ENCAPSULATION + usize::from(MTU)]; IDEAL_BATCH_SIZE];
@@ -140,7 +141,8 @@ fn outward(device: &SyncDevice, ends: &Ends, stop: &AtomicBool) -> io::Result<()
     Ok(())
 }
 
-/// How many packets of these sizes can leave in one burst: all of one size, the last one may be shorter.
+/// Returns how many leading packets fit in one GSO burst. They must have the same size, except that the last
+/// may be shorter.
 fn train(sizes: &[usize]) -> usize {
     let first = sizes[0];
     let room = (BURST / (first + ENCAPSULATION)).clamp(1, SEGMENTS);
@@ -165,7 +167,7 @@ fn send(socket: &UdpSocket, peer: &SockaddrIn, segments: &[Vec<u8>], sizes: &[us
     );
     match sent {
         Ok(_) => Ok(()),
-        // Full queues lose, as on any network; a server that is just gone says so.
+        // A full queue drops packets, as on any network. ECONNREFUSED means that the server has just exited.
         Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::ENOBUFS | nix::errno::Errno::ECONNREFUSED) => {
             Ok(())
         }
@@ -173,7 +175,7 @@ fn send(socket: &UdpSocket, peer: &SockaddrIn, segments: &[Vec<u8>], sizes: &[us
     }
 }
 
-/// From the peer to the device.
+/// Forwards packets from the peer to the device.
 fn inward(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool) -> io::Result<()> {
     let mut burst = vec![0; SUPER_PACKET];
     while !stop.load(Ordering::Relaxed) {
@@ -194,7 +196,7 @@ fn inward(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool) -> io::Res
     Ok(())
 }
 
-/// Hands one run to the device in one call.
+/// Writes one run of coalesced segments to the device in one system call.
 fn write(device: &SyncDevice, run: &Run, packets: &[&[u8]]) -> io::Result<()> {
     let mut slices = [IoSlice::new(&[]); 1 + coalesce::SEGMENTS];
     slices[0] = IoSlice::new(&run.header);
@@ -202,13 +204,13 @@ fn write(device: &SyncDevice, run: &Run, packets: &[&[u8]]) -> io::Result<()> {
         *slice = IoSlice::new(&packet[run.skip..]);
     }
     match writev(device.as_fd(), &slices[..=packets.len()]) {
-        // A full queue loses, as on any network; what the kernel takes for no packet too.
+        // Drop the packet if the queue is full or the kernel rejects it as invalid.
         Ok(_) | Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EINVAL) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// A burst and the octets of each of its datagrams but the last; `None` if there is none.
+/// Receives a GRO burst. Returns its length and segment size, or `None` if nothing is queued.
 fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Option<(usize, usize)>> {
     let mut control = cmsg_space!(i32);
     let mut slices = [IoSliceMut::new(buffer)];
@@ -230,7 +232,7 @@ fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Option<(usize, u
     Ok(Some((message.bytes, segment.unwrap_or(message.bytes))))
 }
 
-/// Until it is readable, or the tick is over.
+/// Waits until `descriptor` is readable, for at most `TICK`.
 fn wait(descriptor: BorrowedFd<'_>) -> io::Result<()> {
     let mut descriptors = [PollFd::new(descriptor, PollFlags::POLLIN)];
     match poll(&mut descriptors, PollTimeout::from(TICK)) {

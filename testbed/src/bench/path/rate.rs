@@ -1,4 +1,4 @@
-//! How exactly sessions are held to their rate, and what that costs: more is offered than may pass, for a while.
+//! Measures the accuracy and CPU cost of rate limits by offering more traffic than the limit.
 
 use std::time::{Duration, Instant};
 
@@ -7,24 +7,24 @@ use holdfast_host::{Error, Result};
 use super::cpu::Used;
 use super::udp::Path;
 
-/// The load begins before the measurement, so that the burst has passed and the queue is full.
+/// The load starts this long before the measurement, so that the burst allowance is used up and the queue is
+/// full.
 const BEFORE: Duration = Duration::from_secs(1);
-/// So long is measured.
 const TIME: Duration = Duration::from_secs(10);
-/// More than may pass, and no flood.
+/// Offered load as a multiple of the limit: a moderate overload.
 const OFFERED: f64 = 1.3;
 const OCTET: f64 = 8.0;
 
-/// What came through.
+/// The measured throughput and CPU use.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate {
-    /// bit/s of IP packets, of all sessions.
+    /// Throughput of all sessions at the IP layer.
     pub bits_per_second: f64,
-    /// Percent of a core that the server's process took.
+    /// CPU use of the server's process, in percent of one core.
     pub server_busy: f64,
 }
 
-/// Offers packets of `octets` to sessions that may have `allowed` bit/s together.
+/// Overloads sessions whose rate limits add up to `allowed` bit/s, with packets of `octets` bytes.
 pub fn measure(path: &Path<'_>, octets: usize, allowed: f64, server: u32) -> Result<Rate> {
     let offered = allowed * OFFERED / (octets as f64 * OCTET);
     path.step(1000.0, Duration::from_millis(100))?;

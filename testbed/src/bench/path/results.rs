@@ -1,4 +1,5 @@
-//! What was measured, gathered into rows: each server's values and the ratio between them.
+//! Collects benchmark results into rows with each server's values and their ratios, and defines the JSON
+//! format.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,7 @@ use super::server::Kind;
 /// Version of the file that `--json` writes.
 pub const FORMAT: u32 = 1;
 
-/// The unit of what a packet costs the server's core.
+/// Unit of the CPU time per packet on the server's core.
 pub const COST: &str = "ns/packet of the core";
 
 // Like `COST`, these values of `unit` and `against` are part of the JSON format.
@@ -19,16 +20,16 @@ pub const WITHOUT_RATES: &str = "itself without rates";
 pub const WITHOUT_RULES: &str = "itself without rates and filters";
 pub const WITHOUT_SWITCHING: &str = "serving the sessions itself";
 
-/// What a number means.
+/// Name and unit of a measured value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
-    /// Stands behind the cell's name; empty for the cell's own figure.
+    /// Appended to the case's name. Empty for the case's main result.
     pub name: &'static str,
     pub unit: &'static str,
     pub better: Better,
 }
 
-/// Which way is better.
+/// Whether higher or lower values are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Better {
@@ -36,17 +37,17 @@ pub enum Better {
     Lower,
 }
 
-/// One number.
+/// One measured value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     pub metric: Metric,
-    /// Not a number where there is no figure.
+    /// NaN if the measurement gave no result.
     pub value: f64,
-    /// What the reader must know of it.
+    /// A remark that is printed with the value.
     pub note: Option<String>,
 }
 
-/// The smallest, middle and largest of some values.
+/// Minimum, median and maximum of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Range {
     pub minimum: f64,
@@ -55,7 +56,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// Absent without values.
+    /// Returns `None` if `values` is empty.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -73,13 +74,13 @@ impl Range {
     }
 }
 
-/// One server's part of a row.
+/// One server's values in a row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Values {
     pub server: Kind,
-    /// In the order of the rounds; absent where one brought no figure, as a note says.
+    /// One value per round. `None` if the round gave no result; a note explains why.
     pub values: Vec<Option<f64>>,
-    /// Zeros if none did.
+    /// All zero if no round gave a result.
     pub range: Range,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -92,7 +93,7 @@ pub struct Row {
     pub unit: String,
     pub better: Better,
     pub servers: Vec<Values>,
-    /// Holdfast's value to l2tpns's of the same round.
+    /// Holdfast's value divided by l2tpns's value of the same round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ratio: Option<Range>,
 }
@@ -103,14 +104,14 @@ impl Row {
     }
 }
 
-/// Rows as they come to be.
+/// The rows collected so far.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
     rows: Vec<Row>,
 }
 
 impl Results {
-    /// Adds what a server showed in a cell.
+    /// Adds a server's readings for one case.
     pub fn add(&mut self, cell: &str, server: Kind, readings: Vec<Reading>) {
         for reading in readings {
             let name = match reading.metric.name {
@@ -163,7 +164,7 @@ impl Results {
     }
 }
 
-/// Of one server's value in one row to another's in another, round by round.
+/// Divides the values of `server` in `row` by those of `other` in `other_row`, round by round.
 fn ratio(row: &Row, server: Kind, other_row: &Row, other: Kind) -> Option<Range> {
     let (ours, theirs) = (row.of(server)?, other_row.of(other)?);
     let pairs = ours.values.iter().zip(&theirs.values);
@@ -183,24 +184,25 @@ pub struct Document {
     pub machine: Machine,
     /// Versions of the servers.
     pub versions: Vec<(Kind, String)>,
-    /// What was set on the machine and its interfaces, for all servers alike.
+    /// Host and interface settings, which are the same for all servers.
     pub settings: Vec<String>,
     pub rows: Vec<Row>,
     pub comparisons: Vec<Comparison>,
 }
 
-/// One figure of Holdfast's to another that is no figure of l2tpns's.
+/// The ratio of a Holdfast result to a reference, in addition to the row's own ratio to l2tpns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Comparison {
     pub cell: String,
-    /// What it is compared with.
+    /// Description of the reference.
     pub against: String,
     pub ratio: Range,
 }
 
-/// Holdfast's TCP against the bare forwarder's of the same round, and several shards against one.
+/// Computes the comparisons: TCP against the bare forwarder, several shards against one, the cost of rate
+/// limits and tunnel switching, and the fast path.
 pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
-    // The further figures of a cell are behind a blank.
+    // Secondary metrics have a space in their row name.
     let rows: Vec<&Row> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
     let against_bare = rows.iter().filter_map(|row| {
         let ratio = ratio(row, Kind::Holdfast, row, Kind::Bare)?;
@@ -236,8 +238,8 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
         .collect()
 }
 
-/// How many times better the fast path is than whatever else forwards the same packets: more of them, for less of the core, or sooner. And
-/// with what makes it slower, than itself without.
+/// Compares the fast path's packet rate, CPU cost and latency with those of the other servers; a ratio above
+/// 1 is better. Also compares L2TPv3, filters and IPv6 with the same path without them.
 fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
     let mut found = Vec::new();
     for row in rows {
@@ -267,7 +269,7 @@ fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
     found
 }
 
-/// Where it was measured.
+/// The machine that ran the benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
     pub processor: String,

@@ -1,4 +1,5 @@
-//! Runs the stages: builds the bed, proves generator and counters, then both servers in turn, round after round.
+//! Main loop of the forwarding benchmarks. For each group of cases it builds the topology, validates the
+//! generator and the counters, and measures the servers alternately in several rounds.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,42 +20,42 @@ use super::udp::{self, Times};
 use super::wheel::Threads;
 use super::{calls, fast, next_lns, tcp};
 
-/// Octets of an ARP or two, which may pass by while packets are counted.
+/// Tolerance for one or two ARP packets during a count.
 const STRAYS: u64 = 200;
-/// The first packets look for their neighbours.
+/// The first attempt may be disturbed by neighbour resolution.
 const ATTEMPTS: u32 = 4;
-/// Of which sessions have IPv6.
+/// Pool setting that gives the sessions IPv6.
 pub const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
-/// Filter rules that a session has where they are measured.
+/// Filter rules per session in the cases with filters.
 const RULES: u8 = 8;
 
-/// How a run goes.
+/// Parameters of a benchmark run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub program: PathBuf,
     pub stages: Vec<Stage>,
-    /// Each server once a round.
+    /// Each round measures every server once.
     pub rounds: usize,
     pub times: Times,
     /// Seconds of each TCP transfer.
     pub tcp_seconds: u64,
-    /// How long probes of latency are sent.
+    /// Duration of a latency measurement.
     pub latency: Duration,
-    /// Datagrams of a train of plain load.
+    /// Datagrams per batch of plain load.
     pub train: usize,
     pub servers: Vec<Kind>,
     /// LACs over which the tunnels are spread.
     pub lacs: u16,
 }
 
-/// Runs everything; prints as it goes.
+/// Runs all cases of the plan and prints each result immediately.
 pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
     let all = cores::allowed()?;
     let mut results = Results::default();
     let mut settings = Vec::new();
     for stage in plan.stages.iter().filter(|stage| !stage.cells.is_empty()) {
         let cores = Cores::divide(&all, stage.cores);
-        // What is started from here on stays off the server's cores, unless it is the server.
+        // Child threads and processes inherit this affinity, so only the server runs on the server's cores.
         cores::pin(&cores.others)?;
         let bed = Bed::build(1)?;
         if settings.is_empty() {
@@ -92,7 +93,8 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
     Ok((results, settings))
 }
 
-/// Who has his turn in a round. Nobody always comes first, when the machine may be otherwise than later.
+/// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
+/// speed may drift.
 fn in_turn(plan: &Plan, stage: &Stage, round: usize) -> Vec<Kind> {
     let mut kinds = measured(plan, stage);
     if !stage.fast.is_empty() {
@@ -102,7 +104,8 @@ fn in_turn(plan: &Plan, stage: &Stage, round: usize) -> Vec<Kind> {
     kinds
 }
 
-/// Rates and forwarding are Holdfast's alone, and what they cost is shown by itself without.
+/// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
+/// with itself without the feature.
 fn measured(plan: &Plan, stage: &Stage) -> Vec<Kind> {
     let compared = stage.cells.iter().any(|cell| matches!(cell, Cell::Udp { .. }));
     let ours = plan.servers.contains(&Kind::Holdfast);
@@ -128,7 +131,7 @@ fn measured(plan: &Plan, stage: &Stage) -> Vec<Kind> {
     }
 }
 
-/// What generator, veths and counters can do where the kernel forwards, without a server.
+/// Measures the limit of the generator, the veths and the counters, with kernel routing instead of a server.
 fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
     let mut done = Vec::new();
     let lacs = bed
@@ -170,7 +173,7 @@ fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut 
     Ok(())
 }
 
-/// TCP with the bare forwarder in the server's place.
+/// Measures TCP with the bare forwarder instead of a server.
 fn bare_tcp(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
     for cell in &stage.cells {
         let Cell::Tcp { direction, flows } = *cell else {
@@ -182,7 +185,7 @@ fn bare_tcp(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut 
     Ok(())
 }
 
-/// The counter counts each packet: all of a slow flow arrive, and not one more.
+/// Checks the counter: at a low rate, it must count exactly the packets that were sent.
 fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
     let mut found = String::new();
     for _ in 0..ATTEMPTS {
@@ -197,7 +200,7 @@ fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
     Err(Error::unmet(found))
 }
 
-/// One server once through all cells of a stage.
+/// Runs all cases of a group once on one server.
 fn serve(
     plan: &Plan,
     stage: &Stage,
@@ -227,7 +230,7 @@ fn serve(
     let started = Instant::now();
     let next = (kind == Kind::Forwarding).then(|| next_lns::start(bed, &plan.program));
     let next = next.transpose()?;
-    // The kernel redirects packets only to who sums up what he receives.
+    // XDP can redirect to a veth only if its peer has GRO on.
     bed.set_far_offload(!stage.fast.is_empty())?;
     let server = Server::start(kind, bed, cores, settings(stage, kind), &plan.program)?;
     let sessions = if kind == Kind::L2tpns {
@@ -273,7 +276,7 @@ fn serve(
     Ok(())
 }
 
-/// Holdfast's in a stage.
+/// Returns Holdfast's settings for a group.
 fn settings(stage: &Stage, kind: Kind) -> Settings {
     let sections = match (stage.rate, kind) {
         (Some(rate), Kind::Rated) => policy(rate),
@@ -295,7 +298,7 @@ fn settings(stage: &Stage, kind: Kind) -> Settings {
     }
 }
 
-/// Prints readings and keeps them.
+/// Prints readings and adds them to `results`.
 fn record(results: &mut Results, cell: &str, kind: Kind, readings: Vec<Reading>) {
     for Reading { metric, value, note } in &readings {
         let name = [cell, metric.name].join(" ");

@@ -1,40 +1,40 @@
-//! The highest rate at which next to nothing is lost: grows the offered rate until too much is lost, then halves the
-//! interval between the highest good and the lowest bad rate.
+//! Searches for the highest packet rate with almost no loss. Raises the offered rate until the loss exceeds
+//! the tolerance, then bisects between the highest good rate and the lowest bad rate.
 //!
-//! A bad step is repeated once before it counts: on a machine with neighbours a single stall of some milliseconds loses more
-//! than the tolerance, whatever the server does.
+//! A failed step is repeated once, because on a shared machine a single stall of a few milliseconds exceeds
+//! the tolerance with any server.
 
-/// Part of the packets that may be lost.
+/// Fraction of the packets that may be lost.
 pub const TOLERANCE: f64 = 0.001;
-/// The search ends when the interval is this part of its lower end.
+/// The search ends when the interval is at most this fraction of its upper bound.
 const PRECISION: f64 = 0.02;
-/// By which the rate grows before the first bad step.
+/// Factor by which the rate grows until the first step fails.
 const GROWTH: f64 = 1.6;
-/// A generator that reaches less of the rate asked for, so many times in a row, is itself the limit.
+/// The generator is the bottleneck if it stays below this fraction of the requested rate `SHORTFALLS` times
+/// in a row.
 const REACHED: f64 = 0.97;
 const SHORTFALLS: u32 = 3;
-/// Rates below are not looked at, packets a second.
+/// Lowest rate to try, in packets per second.
 const FLOOR: f64 = 1000.0;
 
-/// What one step showed.
+/// Result of one search step.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Step {
-    /// Packets a second that the generator sent in fact.
+    /// Packets per second that the generator actually sent.
     pub offered: f64,
-    /// Part that did not arrive.
+    /// Fraction of the packets that were lost.
     pub loss: f64,
 }
 
-/// What was found.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Found {
-    /// Packets a second; 0 where even the lowest rate lost too much.
+    /// Packets per second. 0 if even the lowest rate lost too many packets.
     pub rate: f64,
     /// The generator could not offer more.
     pub generator_bound: bool,
 }
 
-/// A search under way.
+/// State of a rate search.
 #[derive(Clone, Debug)]
 pub struct Search {
     good: f64,
@@ -84,7 +84,7 @@ impl Search {
             return;
         } else {
             self.repeated = false;
-            // A generator at its end loses at the rate that it reached, not at the one that was asked for.
+            // If the generator fell short, the loss occurred at the rate actually sent.
             let lost_at = self.next.min(step.offered).max(FLOOR);
             self.bad = Some(self.bad.map_or(lost_at, |bad| bad.min(lost_at)));
         }
@@ -107,7 +107,8 @@ impl Search {
 mod tests {
     use super::*;
 
-    /// A server that carries `capacity`, a generator that reaches `ceiling`; the result and the number of steps.
+    /// Runs a search with a server limited to `capacity` and a generator limited to `ceiling`. Returns the
+    /// result and the number of steps.
     fn search(hint: f64, capacity: f64, ceiling: f64) -> (Found, u32) {
         let mut search = Search::new(hint);
         let mut steps = 0;

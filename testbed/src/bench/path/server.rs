@@ -1,4 +1,4 @@
-//! The servers that are compared, started alike: in the bed's server namespace, on the server's cores.
+//! Starts Holdfast or l2tpns for a benchmark, in the server namespace and on the server's cores.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -12,14 +12,15 @@ use super::bed::{Bed, POOL, SERVER};
 use super::cores::Cores;
 use super::l2tpns::L2tpns;
 
-/// Follows the one user: a policy with this rate, Mbit/s.
+/// Returns configuration that limits the test user to `rate` Mbit/s. It must directly follow the `[[user]]`
+/// section.
 pub fn policy(rate: u32) -> String {
     format!(
         "policy = \"shaped\"\n\n[[policy]]\nname = \"shaped\"\nrate_up = \"{rate}M\"\nrate_down = \"{rate}M\"\n"
     )
 }
 
-/// The same with a rate that nobody reaches and so many filter rules of which none fits the load.
+/// Like [`policy`], plus `count` filter rules that do not match the load.
 pub fn rules(rate: u32, count: u8) -> String {
     let rules = (0..count).map(|number| format!("\"deny both ip from any to 10.0.{number}.0/24\""));
     let rules = rules.collect::<Vec<_>>().join(", ");
@@ -27,11 +28,11 @@ pub fn rules(rate: u32, count: u8) -> String {
     format!("{policy}filters = [\"few\"]\n\n[[filter]]\nname = \"few\"\nrules = [{rules}]\n")
 }
 
-/// Has the kernel forward between the bed's interfaces.
+/// Enables the fast path on both server interfaces.
 const FAST_PATH: &str = "fast_path = [\"access\", \"core\"]\n";
 const SLOW_PATH: &str = "fast_path = []\n";
 
-/// Which server.
+/// The server or Holdfast configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -85,7 +86,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A server that runs; it ends when dropped.
+/// A running server. Dropping it stops the server.
 #[derive(Debug)]
 pub enum Server {
     Holdfast(NodeUnderTest),
@@ -93,7 +94,8 @@ pub enum Server {
 }
 
 impl Server {
-    /// Starts an LNS and waits until it answers LACs. The settings are Holdfast's alone: l2tpns has one thread.
+    /// Starts an LNS and waits until it answers LACs. `settings` apply only to Holdfast; l2tpns has one
+    /// thread.
     pub fn start(kind: Kind, bed: &Bed, cores: &Cores, settings: Settings, program: &Path) -> Result<Self> {
         let list = cores.server_list();
         match kind {
@@ -127,7 +129,7 @@ impl Server {
         }
     }
 
-    /// The last words of a server, for an error.
+    /// Returns the server's last log lines, for error messages.
     pub fn words(&self) -> String {
         match self {
             Self::Holdfast(node) => node.daemon.tail(),

@@ -1,4 +1,5 @@
-//! Sessions for the load to run in: set up by the simulator, whose sockets the load shares.
+//! Sets up the sessions that carry the benchmark load. The simulator dials them, and the load uses the same
+//! addresses and ports.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
@@ -13,24 +14,24 @@ use super::steering::LacSockets;
 
 /// How long the sessions may take to come up.
 const DIAL_LIMIT: Duration = Duration::from_secs(120);
-/// How often a failed call is placed again.
+/// Maximum dial attempts per session.
 const ATTEMPTS: u32 = 5;
-/// Calls on their way at once.
+/// Calls in progress at the same time.
 const CONCURRENCY: u32 = 200;
-/// Pings that prove forwarding.
+/// At most this many ping replies are required to confirm forwarding.
 const ENOUGH: usize = 1000;
 /// How long the pings may take to be answered.
 const PING_LIMIT: Duration = Duration::from_secs(10);
 
-/// How many, and how they are layout.
+/// The number and type of LACs, tunnels and sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     pub lacs: u16,
     pub tunnels: u32,
     pub sessions: u32,
-    /// Whether they have IPv6, too.
+    /// Whether the sessions also negotiate IPv6.
     pub ipv6: bool,
-    /// Whether they use L2TPv3 over UDP.
+    /// Whether the tunnels use L2TPv3 over UDP.
     pub is_v3: bool,
 }
 
@@ -41,24 +42,24 @@ pub struct Subscriber {
     pub address: Ipv4Addr,
 }
 
-/// Sessions that are up, and the simulator that keeps them so.
+/// The established sessions and the simulator that keeps them alive.
 #[derive(Debug)]
 pub struct Sessions {
     pub simulator: Simulator,
-    /// One a LAC.
+    /// One entry per LAC.
     pub sockets: Vec<LacSockets>,
-    /// In the order of their numbers.
+    /// Sorted by subscriber number.
     pub subscribers: Vec<Subscriber>,
     tunnels: u32,
 }
 
 impl Sessions {
-    /// A simulator in the LACs' namespace; nobody dials yet.
+    /// Starts a simulator in the LAC namespace, without dialling.
     pub fn prepare(bed: &Bed, layout: Layout) -> Result<Self> {
         Self::prepare_as(bed, layout, USER)
     }
 
-    /// The same with another user name, in which `%` stands for the subscriber's number.
+    /// Like [`Self::prepare`], with a user name in which `%` is replaced by the subscriber's number.
     pub fn prepare_as(bed: &Bed, layout: Layout, user: &str) -> Result<Self> {
         let bound = bed.lac.enter(|| {
             (0..layout.lacs)
@@ -90,19 +91,19 @@ impl Sessions {
         })
     }
 
-    /// Opens the tunnels, one after the other: l2tpns takes a second SCCRQ from the same address and port for a repeat of the
-    /// first while that one's tunnel is not up.
+    /// Opens the tunnels one at a time. While a tunnel is being set up, l2tpns treats another SCCRQ from the
+    /// same address and port as a retransmission.
     pub fn open_tunnels(&mut self) -> Result<()> {
         self.call(self.tunnels, 1)
     }
 
-    /// Dials until so many are up, and learns how the calls are named.
+    /// Dials until `sessions` sessions are up, and fetches their IDs and addresses.
     pub fn dial(&mut self, sessions: u32) -> Result<()> {
         self.call(sessions, CONCURRENCY)?;
         self.learn()
     }
 
-    /// Calls until so many sessions are up; a call that fails is placed again.
+    /// Dials until `sessions` sessions are up, redialling failed calls.
     fn call(&mut self, sessions: u32, concurrency: u32) -> Result<()> {
         let all = u64::from(sessions);
         let mut report = self.simulator.report().map_err(Error::unmet)?;
@@ -131,7 +132,7 @@ impl Sessions {
         })
     }
 
-    /// Asks the simulator who is up.
+    /// Fetches the established sessions from the simulator.
     fn learn(&mut self) -> Result<()> {
         let lines = self.simulator.sessions().map_err(Error::unmet)?;
         self.subscribers = lines
@@ -146,7 +147,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Pings from the sessions to the host in the core and back: the server forwards both ways.
+    /// Checks that the server forwards in both directions, by pinging the core host from the sessions.
     pub fn expect_forwarding(&mut self) -> Result<()> {
         let ping = |interval_ms| Command::Ping {
             interval_ms,
@@ -156,7 +157,7 @@ impl Sessions {
         };
         let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
         self.simulator.ask(&ping(1000)).map_err(Error::unmet)?;
-        // Of a crowd some are lost in the rush of all at once.
+        // Some pings are lost when very many sessions ping at once.
         let all = self.subscribers.len().min(ENOUGH) as u64;
         let answered = self
             .simulator

@@ -1,4 +1,4 @@
-//! A server under test with its sessions, and each kind of cell measured on it.
+//! Measures each kind of benchmark case on a running server with established sessions.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ use super::sessions::Sessions;
 use super::wheel::Threads;
 use super::{fast, first_packet, latency, rate, tcp, udp};
 
-/// Before memory is measured: logs and allocators come to rest.
+/// Wait before measuring memory, so that logs and allocators settle.
 const REST: Duration = Duration::from_secs(5);
-/// The load whose half runs beside the probes.
+/// The background load for latency probes. It runs at half its peak rate.
 const BESIDE: (Sending, Size) = (Sending::Plain, Size::Octets(512));
 
 pub(super) const RATE: Metric = higher("", "packets/s");
@@ -46,7 +46,7 @@ pub(super) const fn lower(name: &'static str, unit: &'static str) -> Metric {
     }
 }
 
-/// A number without a note.
+/// Creates a reading without a note.
 pub(super) fn reading(metric: Metric, value: f64) -> Reading {
     Reading {
         metric,
@@ -55,7 +55,7 @@ pub(super) fn reading(metric: Metric, value: f64) -> Reading {
     }
 }
 
-/// Bits a second, and who was busy: a server that was not is not the limit.
+/// Returns the throughput and the CPU utilization, which shows whether the server was the bottleneck.
 pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
     vec![
         reading(BITS, transfer.bits_per_second),
@@ -64,7 +64,7 @@ pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
     ]
 }
 
-/// See the module.
+/// A server under test, with its topology and sessions.
 #[derive(Debug)]
 pub(super) struct Stand<'a> {
     pub bed: &'a Bed,
@@ -72,21 +72,22 @@ pub(super) struct Stand<'a> {
     pub plan: &'a Plan,
     pub kind: Kind,
     pub server: Server,
-    /// Takes the sessions that the server passes on.
+    /// The next LNS, in the tunnel switching cases.
     pub next: Option<NodeUnderTest>,
     pub sessions: Sessions,
-    /// Octets that the server puts before a packet on its way down.
+    /// The server's downstream encapsulation overhead in bytes.
     pub overhead: usize,
-    /// Octets that a session takes, and those of the process with all sessions, once measured.
+    /// Bytes per session and total bytes of the process, once measured.
     pub memory: Option<(f64, f64)>,
-    /// What works for the server and for the far ends, where a wheel is to turn.
+    /// The NAPI threads of the server, LAC and core interfaces, in the frame loop cases.
     pub threads: Option<&'a Threads>,
-    /// Mbit/s that each session may have.
+    /// Rate limit per session in Mbit/s.
     pub rate: Option<u32>,
 }
 
 impl Stand<'_> {
-    /// Sets the sessions up and sees that packets pass. `few`: memory is measured from there on.
+    /// Sets up the sessions and checks forwarding. If `few` is set, also measures the memory growth from
+    /// `few` sessions to all.
     pub fn prepare(&mut self, sessions: u32, few: Option<u32>) -> Result<()> {
         self.sessions.open_tunnels()?;
         let before = few.map(|few| {
@@ -110,7 +111,7 @@ impl Stand<'_> {
         Ok(memory.pss as f64)
     }
 
-    /// An error with the server's name and last words.
+    /// Adds the server's name and last log lines to an error.
     pub fn blame(&self, error: Error) -> Error {
         Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.words()))
     }
@@ -133,18 +134,18 @@ impl Stand<'_> {
             }
             Cell::Tcp { direction, flows } => self.tcp(direction, flows),
             Cell::Latency { direction, beside } => self.latency(direction, beside),
-            // The peer's tables are laid out at its start for all it can hold: the slope alone would not say so.
+            // l2tpns preallocates its tables at start, so report the total as well as the growth per session.
             Cell::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
                 vec![reading(OCTETS, session), reading(lower("all", MEMORY), all)]
             })),
             Cell::Rate { direction } => self.rate(direction),
             Cell::Wheel(wheel) => fast::measure(self, &wheel),
-            // Measured on servers of their own.
+            // Setup cases start their own server.
             Cell::Setup { .. } => Ok(Vec::new()),
         }
     }
 
-    /// The load's path for so many sessions: up to a hundred of them from one LAC.
+    /// Builds the load for `sessions` sessions. Up to 100 sessions use a single LAC.
     fn path<'b>(&'b self, shape: Shape, sessions: usize, places: &'b [usize]) -> Result<udp::Path<'b>> {
         let lacs = if sessions > 100 { LACS } else { 1 };
         let subscribers = self.sessions.some(lacs, sessions);
@@ -183,12 +184,12 @@ impl Stand<'_> {
         ])
     }
 
-    /// By how much what comes through differs from what all sessions may have together.
+    /// Measures how far the throughput deviates from the sum of the sessions' rate limits.
     fn rate(&self, direction: Direction) -> Result<Vec<Reading>> {
         let Some(rate) = self.rate else {
             return Ok(Vec::new());
         };
-        // Trains would be cut by the burst that a low rate has.
+        // No batching, because a batch would exceed the burst allowance of a low rate limit.
         let (sending, size, train) = (Sending::Plain, Size::Octets(RATE_OCTETS), 1);
         let shape = Shape {
             direction,
@@ -234,7 +235,7 @@ impl Stand<'_> {
                 let path = self.path(shape, 1, places)?;
                 let rate = path.search(self.plan.times)?.rate / 2.0;
                 let latency = std::thread::scope(|scope| {
-                    // A little longer than the probes.
+                    // The load runs slightly longer than the probes.
                     let load = scope.spawn(|| path.load.run(places, rate, time + Duration::from_millis(400)));
                     let latency = probe();
                     load.join().expect("a generator does not panic")?;

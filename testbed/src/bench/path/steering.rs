@@ -1,8 +1,9 @@
-//! The sockets of one LAC, and which of them takes a datagram from the LNS: classic BPF on a SO_REUSEPORT group.
+//! Steers datagrams from the LNS to one of a LAC's three sockets, with classic BPF on a SO_REUSEPORT group.
 //!
-//! Control messages, PPP control and pings go to the simulator, so that its tunnels and sessions live on under any load;
-//! the load goes to a socket that drops it in the kernel or hands it to the forwarder of the TCP tests; the probes that
-//! measure latency go to a third. The program sees the UDP payload at offset 0; a load beyond its end returns 0.
+//! Control messages, PPP control frames and pings go to the simulator, so that tunnels and sessions survive
+//! any load. Load packets go to a socket that drops them in the kernel or passes them to the forwarder of the
+//! TCP cases. Latency probes go to the third socket. The BPF program sees the UDP payload at offset 0, and
+//! returns 0 if it reads past the end.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -12,16 +13,16 @@ use libc::sock_filter;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, SockFilter, Socket, Type};
 
-/// The type of service of the probes; the load has none.
+/// TOS value that marks latency probes. The load has TOS 0.
 pub const PROBE_TOS: u8 = 0x20;
-/// Octets asked for; as root the kernel's limit does not hold.
+/// Socket buffer size in bytes. Root may exceed the kernel's limit.
 const BUFFER: usize = 16 << 20;
 
-/// How long former sockets of a LAC may take to go, and how often that is looked at.
+/// How long to wait for a LAC's previous sockets to close.
 const FREE_PATIENCE: Duration = Duration::from_secs(5);
 const FREE_RETRY: Duration = Duration::from_millis(20);
 
-/// Places in the group.
+/// Socket indexes in the SO_REUSEPORT group.
 const SIMULATOR: u32 = 0;
 const LOAD: u32 = 1;
 const PROBE: u32 = 2;
@@ -41,7 +42,8 @@ mod code {
     pub(super) const RETURN: u16 = 0x06; // RET | K
 }
 
-/// Bits of a data message (RFC 2661 §3.1) that send it to the simulator: T, S and O; no session of the load has the last two.
+/// Header bits (RFC 2661 §3.1) that steer a message to the simulator: T, S and O. The load's sessions never
+/// use S or O.
 const NOT_PLAIN: u32 = 0x8a00;
 /// The L bit.
 const LENGTH: u32 = 0x4000;
@@ -65,14 +67,14 @@ const PROGRAM: [sock_filter; 21] = [
     /*  3 */ step(code::LOAD_X, 6),
     /*  4 */ step(code::JUMP, 1), // 6
     /*  5 */ step(code::LOAD_X, 8),
-    // X is where the PPP frame begins, with address and control or without.
+    // X is the offset of the PPP frame, which may start with the address and control fields.
     /*  6 */
     step(code::LOAD_HALF_AT_X, 0),
     /*  7 */ jump(code::JUMP_EQUAL, 0xff03, 0, 3), // 8 or 11
     /*  8 */ step(code::X_TO_A, 0),
     /*  9 */ step(code::ADD, 2),
     /* 10 */ step(code::A_TO_X, 0),
-    // X is where the protocol stands, two octets before the IP header.
+    // X is the offset of the PPP protocol field, two octets before the IP header.
     /* 11 */
     step(code::LOAD_HALF_AT_X, 0),
     /* 12 */ jump(code::JUMP_EQUAL, 0x0021, 0, 5), // 13 or 18
@@ -86,20 +88,20 @@ const PROGRAM: [sock_filter; 21] = [
     /* 20 */ step(code::RETURN, PROBE),
 ];
 
-/// One LAC's sockets, all of one address and port.
+/// One LAC's sockets, all bound to the same address and port.
 #[derive(Debug)]
 pub struct LacSockets {
     pub simulator: UdpSocket,
-    /// Takes whole super-packets; drops all unless [`Self::receive_load`] was called.
+    /// Has UDP GRO on. Drops all packets until [`Self::receive_load`] is called.
     pub load: UdpSocket,
     pub probe: UdpSocket,
 }
 
 impl LacSockets {
-    /// Binds them in the network namespace of the calling thread.
+    /// Binds the sockets in the network namespace of the calling thread.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         wait_until_free(address)?;
-        // The order is that of the places in the group.
+        // The bind order determines the indexes in the group.
         let simulator = bind(address)?;
         let mut program = PROGRAM;
         let steering = libc::sock_fprog {
@@ -118,19 +120,20 @@ impl LacSockets {
         Ok(sockets)
     }
 
-    /// From here on the load ends in the kernel.
+    /// Attaches a socket filter that drops the load in the kernel.
     pub fn drop_load(&self) -> io::Result<()> {
         let nothing = SockFilter::new(code::RETURN, 0, 0, 0);
         socket2::SockRef::from(&self.load).attach_filter(&[nothing])
     }
 
-    /// From here on the load can be received.
+    /// Removes the socket filter, so that the load can be received.
     pub fn receive_load(&self) -> io::Result<()> {
         socket2::SockRef::from(&self.load).detach_filter()
     }
 }
 
-/// Waits for the end of the sockets that had this address before: those that joined their group would change places as they go.
+/// Waits until no socket is bound to `address`. New sockets would join the old group, and their indexes would
+/// change as the old sockets close.
 fn wait_until_free(address: SocketAddr) -> io::Result<()> {
     let deadline = Instant::now() + FREE_PATIENCE;
     loop {
@@ -162,7 +165,7 @@ mod tests {
     use super::super::packet::udp;
     use super::*;
 
-    /// Sends a datagram to a fresh group; the place of the socket that got it.
+    /// Sends a datagram to a new group and returns the index of the socket that received it.
     fn place(datagram: &[u8]) -> usize {
         let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sockets = LacSockets::bind(free).unwrap();

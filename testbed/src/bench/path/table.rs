@@ -1,4 +1,4 @@
-//! The results as people read them.
+//! Formats the benchmark results as a text table.
 
 use std::fmt::Write as _;
 
@@ -18,7 +18,7 @@ pub fn label(code: &str) -> &str {
     }
 }
 
-/// A line for each row: each server's median, and smallest, middle and largest ratio.
+/// Formats one line per row: each server's median, and the median and range of the ratio.
 pub fn render(rows: &[Row]) -> String {
     let width = rows.iter().map(|row| row.cell.len()).max().unwrap_or(0);
     let mut text = String::new();
@@ -46,7 +46,7 @@ pub fn render(rows: &[Row]) -> String {
     text
 }
 
-/// A line for each comparison that is none with l2tpns.
+/// Formats one line per comparison.
 pub fn render_comparisons(comparisons: &[Comparison]) -> String {
     let line = |comparison: &Comparison| {
         let Range {
@@ -63,7 +63,7 @@ pub fn render_comparisons(comparisons: &[Comparison]) -> String {
     comparisons.iter().map(line).collect()
 }
 
-/// Three figures and a prefix.
+/// Formats a number with about three significant digits and an SI prefix.
 pub fn short(value: f64) -> String {
     let (scaled, prefix) = match value {
         value if value >= 1e9 => (value / 1e9, "G"),

@@ -1,4 +1,5 @@
-//! Bulk TCP through the tunnel, by iperf3: the kernel behind a pump in the LACs' namespace, and a host in the core.
+//! Measures TCP throughput through the tunnel with iperf3, between a TUN device in the LAC namespace and a
+//! host in the core.
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -19,28 +20,28 @@ use super::pump::{Ends, Pump};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
 
-/// The subscriber's device, and the bare forwarder's.
+/// Names of the TUN devices of the subscriber and of the bare forwarder.
 const DEVICE: &str = "sub0";
 const BARE_DEVICE: &str = "bare0";
 const PORT: &str = "5201";
-/// Seconds at the beginning that do not count.
+/// Initial seconds that are excluded from the result.
 const WARM_UP: u64 = 1;
-/// Seconds that a transfer may take longer than it should.
+/// Extra time that a transfer may take before iperf3 is killed.
 const PATIENCE: u64 = 20;
 /// How long the iperf3 server may take to listen.
 const LISTEN: Duration = Duration::from_millis(300);
 
-/// What one transfer showed.
+/// Result of one transfer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Transfer {
-    /// That arrived.
+    /// Throughput at the receiver.
     pub bits_per_second: f64,
-    /// Percent of the time that the server's cores were busy, and the others.
+    /// Utilization of the server's cores in percent. `others_busy` covers the remaining cores.
     pub server_busy: f64,
     pub others_busy: f64,
 }
 
-/// A subscriber whose packets come from the kernel.
+/// A subscriber whose traffic comes from the kernel's TCP stack.
 #[derive(Debug)]
 pub struct Endpoint<'a> {
     bed: &'a Bed,
@@ -50,7 +51,7 @@ pub struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    /// Puts the kernel into this subscriber's place.
+    /// Connects the subscriber's session to a TUN device.
     pub fn start(bed: &'a Bed, cores: &'a Cores, lac: &LacSockets, subscriber: &Subscriber) -> Result<Self> {
         let io = |source| Error::io("a LAC's socket", source);
         lac.receive_load().map_err(io)?;
@@ -60,7 +61,7 @@ impl<'a> Endpoint<'a> {
             header: data_header(&subscriber.ids),
         };
         let count = cores.others.len();
-        // The first of the others has more to do than the last.
+        // Use the last of the non-server cores, because the first is the busiest.
         let places = [cores.others[count - 1], cores.others[count.saturating_sub(2)]];
         let pump = Pump::start(&bed.lac, DEVICE, ends, places)?;
         bed.lac
@@ -85,7 +86,7 @@ impl<'a> Endpoint<'a> {
         server.args(["--server", "--one-off", "--port", PORT]);
         let _server = ProcessGroup::spawn(server.stdin(Stdio::null()).stdout(Stdio::null()))?;
         std::thread::sleep(LISTEN);
-        // By itself it would wait for ever for a server that forwards no more.
+        // iperf3 would wait forever if the server stopped forwarding.
         let mut client = self.bed.lac.command("timeout");
         client
             .args([&(seconds + WARM_UP + PATIENCE).to_string(), "iperf3"])
@@ -112,7 +113,7 @@ impl<'a> Endpoint<'a> {
         })
     }
 
-    /// Back to counted UDP.
+    /// Stops the forwarder and restores the settings for the UDP cases.
     pub fn stop(self, lac: &LacSockets) -> Result<()> {
         drop(self.pump);
         lac.drop_load()
@@ -121,7 +122,7 @@ impl<'a> Endpoint<'a> {
     }
 }
 
-/// What iperf3 says, as far as it matters here.
+/// The relevant fields of iperf3's JSON report.
 #[derive(Debug, Deserialize)]
 pub struct Report {
     pub end: End,
@@ -146,7 +147,7 @@ impl Report {
     }
 }
 
-/// One transfer through a server that runs.
+/// Measures one transfer through the running server.
 pub fn through(
     bed: &Bed,
     cores: &Cores,
@@ -166,7 +167,8 @@ pub fn through(
     rate
 }
 
-/// One transfer with the bare forwarder in the server's place, both of its threads on the server's first core.
+/// Measures one transfer with the bare forwarder instead of a server. Both its threads run on the server's
+/// first core.
 pub fn bare(bed: &Bed, cores: &Cores, direction: Direction, flows: u32, seconds: u64) -> Result<Transfer> {
     let io = |source| Error::io("the bare forwarder", source);
     let ids = CallIds {

@@ -1,4 +1,4 @@
-//! Packets a second of UDP in sessions, at a tolerable loss.
+//! Measures the highest UDP packet rate with tolerable loss, and the CPU time per packet.
 
 use std::time::{Duration, Instant};
 
@@ -9,44 +9,45 @@ use super::cpu::Used;
 use super::load::{Load, Sent};
 use super::search::{Found, Search, Step};
 
-/// What arrives so long after the last packet was sent is late: a full buffer must not pass for a fast server.
+/// Packets that arrive later than this after the last send count as lost, so that a large buffer does not
+/// look like a fast server.
 const GRACE: Duration = Duration::from_millis(10);
-/// Between two looks at a counter that has to come to rest, and how long that may take.
+/// How often the receive counter is read while the queues drain.
 const REST: Duration = Duration::from_millis(15);
 const REST_LIMIT: Duration = Duration::from_secs(3);
 
-/// How long things are measured.
+/// Durations of the measurement phases.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
     pub step: Duration,
-    /// At the rate found, for the processor time of a packet.
+    /// Duration of the final run at the rate found, which measures the CPU time per packet.
     pub steady: Duration,
 }
 
-/// Load in one direction, and how what arrives of it is counted.
+/// A load in one direction, and the counter at its destination.
 #[derive(Debug)]
 pub struct Path<'a> {
     pub load: Load,
     pub arrivals: &'a Counter,
-    /// Octets that a datagram's UDP payload has more on arrival than when it was sent.
+    /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
     pub growth: i64,
     /// The generator's cores.
     pub places: &'a [usize],
 }
 
-/// What a UDP cell found.
+/// Result of a UDP case.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct UdpResult {
     pub found: Found,
-    /// Nanoseconds of processor time a packet, at the rate found: the server in user space, in the kernel, and the machine
-    /// without the generator's waiting.
+    /// The server's user CPU time per packet at the rate found. `system_ns` is its kernel time, and
+    /// `machine_ns` covers the whole machine except the generator's busy-waiting.
     pub user_ns: f64,
     pub system_ns: f64,
     pub machine_ns: f64,
 }
 
 impl Path<'_> {
-    /// Offers load at one rate; what was sent, and the part that was lost.
+    /// Sends the load at one rate. Returns the send totals and the loss.
     pub fn step(&self, rate: f64, time: Duration) -> Result<(Sent, Step)> {
         let before = self.arrivals.read()?;
         let sent = self.load.run(self.places, rate, time)?;
@@ -65,14 +66,14 @@ impl Path<'_> {
         ))
     }
 
-    /// Waits until nothing arrives any more.
+    /// Waits until packets stop arriving.
     fn rest(&self) -> Result<Arrived> {
         let deadline = Instant::now() + REST_LIMIT;
         let mut last = self.arrivals.read()?;
         loop {
             std::thread::sleep(REST);
             let now = self.arrivals.read()?;
-            // A control message now and then does not count.
+            // Ignore occasional control messages.
             if now.packets - last.packets <= 2 || Instant::now() > deadline {
                 return Ok(now);
             }
@@ -80,9 +81,10 @@ impl Path<'_> {
         }
     }
 
-    /// Searches the rate.
+    /// Searches for the highest rate with tolerable loss.
     pub fn search(&self, times: Times) -> Result<Found> {
-        // Neighbours are resolved, caches are warm, and the rate under overload says where to look.
+        // The first step resolves neighbours and warms caches. The throughput under overload gives the search
+        // its starting point.
         self.step(1000.0, times.step / 4)?;
         let (_, overload) = self.step(f64::INFINITY, times.step)?;
         let mut search = Search::new(overload.offered * (1.0 - overload.loss) * 0.8);
@@ -93,7 +95,7 @@ impl Path<'_> {
         Ok(search.found())
     }
 
-    /// Searches the rate and measures the processor time a packet at it.
+    /// Searches for the highest rate, then measures the CPU time per packet at that rate.
     pub fn measure(&self, server: u32, times: Times) -> Result<UdpResult> {
         let found = self.search(times)?;
         let before = Used::now(server)?;

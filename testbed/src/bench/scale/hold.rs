@@ -1,4 +1,5 @@
-//! `bench --scale`: what many sessions cost, and how queries, a failover and a restart fare with them.
+//! `bench --scale`: memory and CPU cost of many sessions, and the duration of queries, a failover and a
+//! restart at that scale.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,8 @@ use crate::bench::Setting;
 use crate::bench::path::cpu;
 
 const SESSIONS_PER_TUNNEL: u32 = 250;
-/// Until accounting and snapshots have caught up, and again for the idle CPU time. It includes a write of the counters.
+/// Wait for accounting and snapshots to catch up, and also the duration of the idle CPU measurement. It spans
+/// one write of the traffic counters.
 const REST: Duration = Duration::from_secs(22);
 const IDLE_SAMPLES: u32 = 9;
 /// How long the subscribers are watched after a kill, and before it for comparison.
@@ -20,7 +22,7 @@ const PINGS_PER_MS: u64 = 10;
 const QUERY_ROUNDS: usize = 3;
 const USER: &str = "fixed777@isp.example";
 
-/// What all nodes together have used so far.
+/// Memory and cumulative CPU time of all nodes together.
 #[derive(Clone, Copy, Default)]
 struct Usage {
     memory_bytes: u64,
@@ -82,7 +84,8 @@ impl Run {
         Ok(())
     }
 
-    /// The cores that the nodes use, and the sample with the median memory. A write of the counters needs more for a moment.
+    /// Returns the nodes' CPU use in cores, and the sample with the median memory. The median hides the brief
+    /// peak while the traffic counters are written.
     fn idle_usage(&self) -> Result<(f64, Usage)> {
         let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
         for _ in 0..IDLE_SAMPLES {

@@ -1,7 +1,8 @@
-//! `bench --scale` and `bench --redial`: three nodes behind real routers, with a crowd of dual-stack subscribers whose
-//! addresses are fixed by RADIUS.
+//! `bench --scale` and `bench --redial`: three nodes behind real routers, with many dual-stack subscribers
+//! whose addresses are fixed by RADIUS.
 //!
-//! A small second simulator (the chaos stage) measures the gaps, so that the crowd's own backlog does not count as one.
+//! The bulk simulator (`crowd`) provides the load. A small second simulator, that of the chaos fixture,
+//! measures traffic gaps, so that the bulk simulator's own backlog does not appear as a gap.
 
 mod hold;
 mod redial;
@@ -27,21 +28,20 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 4, 1);
 const LACS: u16 = 100;
 const WEB_PORT: u16 = 9702;
-/// Sessions beside the crowd's that the nodes must have room for.
+/// Session capacity that the nodes need in addition to the bulk sessions.
 const SPARE_SESSIONS: u32 = 1_000;
-/// No step takes longer.
 const PATIENCE: Duration = Duration::from_secs(1_200);
 /// Longer than a LAC waits for an acknowledgement.
 const HELLO_PATIENCE: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(100);
 
-/// What one run has measured.
+/// Result of one run.
 #[derive(Debug, Default, Serialize)]
 pub struct ScaleResult {
     pub sessions: u32,
     pub tunnels: u32,
     pub figures: Vec<Figure>,
-    /// What must not happen, however slow the machine is.
+    /// Failures that a slow machine does not excuse.
     pub violations: Vec<String>,
 }
 
@@ -89,7 +89,7 @@ struct Run {
 }
 
 impl Run {
-    /// `room` is the number of the crowd's sessions that can exist at once.
+    /// Starts the cluster and both simulators. `room` is the maximum number of simultaneous bulk sessions.
     fn start(
         setting: &Setting,
         (sessions, tunnels): (u32, u32),
@@ -140,7 +140,8 @@ impl Run {
             sabotage: false,
             sequencing: false,
         };
-        // Real LACs and CPEs have their own CPUs. One thread stands for all of them, and must not queue behind the nodes' threads.
+        // Real LACs and CPEs have their own CPUs. One thread simulates them all, so it gets priority over the
+        // nodes' threads.
         let mut crowd = bed.lac.command(std::path::Path::new("nice"));
         crowd.args(["-n", "-15"]).arg(&setting.testbed);
         Ok(Self {
@@ -156,7 +157,7 @@ impl Run {
         })
     }
 
-    /// Also prints the figure as progress, because a run takes minutes.
+    /// Records a result, and prints it as progress because a run takes minutes.
     fn note(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
         let figure = Figure {
             name: name.into(),
@@ -173,7 +174,7 @@ impl Run {
             .extend((count > 0).then(|| format!("{count} {what}")));
     }
 
-    /// Watches the stage's subscribers for at least `time`. A HELLO that is never answered is a violation.
+    /// Measures the small simulator's gaps for at least `time`. An unanswered HELLO is a violation.
     fn observe(&mut self, time: Duration) -> Result<SinceMark> {
         let seen = self.stage.observe(time, HELLO_PATIENCE)?;
         let unanswered = seen.control_gaps_ms.iter().filter(|gap| gap.is_none()).count();
@@ -187,7 +188,7 @@ impl Run {
         }
     }
 
-    /// The stage's pings would take a third of a core.
+    /// Stops the small simulator's pings, which use a third of a core.
     fn stop_pings(&mut self) -> Result<()> {
         self.stage.simulator.ask(&Command::Ping {
             interval_ms: 0,
@@ -200,7 +201,8 @@ impl Run {
 
     /// Starts a killed node, and measures the time until the router uses it.
     fn bring_back(&mut self, id: u8, event: &str) -> Result<()> {
-        // Both simulators count, so that this also finds sessions whose end their LAC has not noticed.
+        // Take the session count from the simulators, to also find sessions that ended without their LAC
+        // noticing.
         let open = self.crowd.report()?.sessions_open + self.stage.simulator.report()?.sessions_open;
         let begun = Instant::now();
         self.stage.bed.node(id)?.spawn()?;
@@ -250,7 +252,8 @@ impl Run {
     }
 }
 
-/// A subscriber who sends data gets no LCP echoes. The crowd sends none, so a long interval stands in for that.
+/// Returns the nodes' extra configuration. Real subscribers send data and so get no LCP echoes. The bulk
+/// sessions are idle, so a long echo interval emulates that.
 fn sections(token: &str, has_blocks: bool) -> String {
     let (secret, hash) = (radius::SECRET, credentials::hash_token(token));
     let blocks = match has_blocks {

@@ -16,10 +16,10 @@ const PERIODS_PER_STATUS: usize = 10;
 /// A slower answer to a HELLO is printed at once, so that it can be found in the nodes' logs.
 const SLOW_HELLO_MS: f64 = 700.0;
 
-/// What was measured during one wave, in milliseconds.
+/// Response times during one mass dial, in milliseconds.
 #[derive(Default)]
 struct Waits {
-    /// The longest of each period.
+    /// The slowest HELLO of each period.
     hellos: Vec<f64>,
     status: Vec<f64>,
 }
@@ -42,7 +42,7 @@ pub fn redial(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<Scal
 }
 
 impl Run {
-    /// The leader is killed when a fifth of the sessions are up.
+    /// Dials all sessions. With `kills`, kills the leader when a fifth of them are up.
     fn wave(&mut self, name: &str, kills: bool) -> Result<()> {
         let (all, before, begun) = (
             u64::from(self.result.sessions),
@@ -89,7 +89,7 @@ impl Run {
         Ok(())
     }
 
-    /// Like a CPE, a subscriber whose call has failed dials again.
+    /// Dials until `open` sessions are up. Like a CPE, a subscriber redials after a failed call.
     fn dial_until(&mut self, open: u64, waits: &mut Waits) -> Result<Report> {
         let begun = Instant::now();
         loop {

@@ -1,7 +1,7 @@
-//! Ethernet pseudowires whose owner fails, while numbered frames cross them in both directions.
+//! Scenario: the owner of Ethernet pseudowires fails while test frames cross them in both directions.
 //!
-//! Every node has a trunk to one switch. One pseudowire is static, with sequence numbers, and this file is its peer. The
-//! cluster dials the other one, to a node that stands beside the LACs.
+//! Every node has a trunk to one switch. One pseudowire is static and sequenced, and the test itself is its
+//! peer. The cluster dials the other one to a node in the LAC namespace.
 
 mod traffic;
 
@@ -62,7 +62,8 @@ pub fn lose_the_owner(stage: &mut Stage) -> Result<()> {
     with_traffic(stage, play)
 }
 
-/// Plays another scenario while the pseudowires carry traffic. It gets a check that they still do, in their first sessions.
+/// Runs another scenario while the pseudowires carry traffic. `play` receives a function that checks that
+/// they still forward, in their original sessions.
 pub(super) fn with_pseudowires(
     stage: &mut Stage,
     play: impl FnOnce(&mut Stage, &dyn Fn(&Bed) -> Result<()>) -> Result<()>,
@@ -161,7 +162,7 @@ fn expect_sessions(bed: &Bed, before: &[(u16, u16)]) -> Result<()> {
     })?)
 }
 
-/// Waits until both are up, and node 1 knows both far hosts of each.
+/// Waits until both pseudowires are up and node 1 has learned both remote MAC addresses of each.
 fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
     Ok(retry(|| {
         let answer = bed.nodes[&1].ask(&["pseudowires"]).map_err(Error::unmet)?;
@@ -174,7 +175,7 @@ fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
     })?)
 }
 
-/// A bridge with a port for each node, and one that leads to the interface `host`.
+/// Creates a bridge with one port per node, and one port that leads to the interface `host`.
 fn build_switch(bed: &Bed) -> Result<Namespace> {
     let switch = Namespace::create("switch")?;
     switch.ip("link add bridge type bridge mcast_snooping 0")?;

@@ -1,4 +1,5 @@
-//! Case 11: a node that can do only part of its work. Between routers that are not joined nobody else makes up for it.
+//! Scenarios with a degraded node: one that has lost its link to the core or the LACs, or is frozen. The
+//! routers have no direct link, so they cannot route around the failure.
 
 use std::time::{Duration, Instant};
 
@@ -10,19 +11,20 @@ use super::super::newcomers::Newcomers;
 use super::network::{member, owned};
 use super::restart::order;
 
-/// A link or a process is away for this long.
+/// How long a link is down or a process is frozen.
 const AWAY: Duration = Duration::from_secs(30);
-/// A router starts again within this time, and all nodes miss it.
+/// How long a restarting router is down for all nodes.
 const ROUTER_AWAY: Duration = Duration::from_secs(8);
-/// What has been given to a node that cannot answer its LACs is lost by the end of this: none waits longer.
+/// Longer than any LAC's timeout, so a tunnel on a node that cannot reach its LAC is lost within this time.
 const LONGEST_WAIT: Duration = Duration::from_secs(40);
-/// The cut comes while new LACs dial.
+/// Delay so that the link fails while new LACs are dialling.
 const BEFORE_CUT: Duration = Duration::from_secs(1);
-/// A node may take so long to say that its way is back.
+/// How long a node may take to report that its reachability is restored.
 const WAY_BACK_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
-/// The owner of most groups cannot reach the core; then nobody can, since the router there starts again.
+/// The owner of the most groups loses its link to the core. Then all nodes do, because the core router
+/// restarts.
 pub fn core_link(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     let what = format!("node {victim} without its link to the core");
@@ -41,7 +43,7 @@ pub fn core_link(stage: &mut Stage) -> Result<()> {
     without_core_router(stage)
 }
 
-/// Where nobody is better off, nothing moves, and the LACs' router goes on sending to all.
+/// When all nodes lose the core, no group may move, and the LAC router must keep using all nodes.
 fn without_core_router(stage: &mut Stage) -> Result<()> {
     let before = owned(&stage.bed)?;
     stage.event_for(ROUTER_AWAY, |bed| bed.kill_router(2))?;
@@ -67,7 +69,7 @@ fn without_core_router(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// Whoever is asked about a subscriber says that it is no matter of his.
+/// Checks that `holdfast why` on every node blames the provider's network, not the subscriber.
 fn support_knows(stage: &mut Stage) -> Result<()> {
     let sessions = stage.bed.node(1)?.sessions()?;
     let address = sessions.iter().find_map(|session| session.address.clone());
@@ -86,8 +88,8 @@ fn support_knows(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// The owner of most groups, then the leader, lose the link to the LACs, which the core's default route hides from a process that
-/// starts only then.
+/// The owner of the most groups, and then the leader, lose the link to the LACs and restart. The core's
+/// default route makes that failure hard to detect for the new process.
 pub fn lac_link_restart(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     restarted_without_lacs(stage, victim, 0)?;
@@ -121,7 +123,7 @@ fn restarted_without_lacs(stage: &mut Stage, victim: u8, batch: u8) -> Result<()
     give_back(stage, victim)
 }
 
-/// A command that failed has said why in the end.
+/// Returns the last line of a failed command's output, which has the reason.
 fn last_line(error: &Error) -> String {
     let text = error.to_string();
     text.trim_end().lines().next_back().unwrap_or_default().to_owned()
@@ -135,7 +137,7 @@ fn expect_left_out(stage: &mut Stage, victim: u8, when: &str) -> Result<()> {
     Ok(())
 }
 
-/// Server and parent process stand still, as in a container that is paused, while BIRD goes on beside them.
+/// The daemon and its parent process are frozen, as in a paused container, while BIRD keeps running.
 pub fn frozen(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     let what = format!("node {victim} frozen");
@@ -146,7 +148,7 @@ pub fn frozen(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// A router must not send subscribers' packets to a node that cannot pass them on.
+/// Checks that `router` no longer uses `victim` as a next hop.
 pub(super) fn expect_avoided(stage: &mut Stage, router: u8, victim: u8) -> Result<()> {
     let prefix = if router == 1 {
         ANYCAST.to_string()
@@ -159,7 +161,7 @@ pub(super) fn expect_avoided(stage: &mut Stage, router: u8, victim: u8) -> Resul
     Ok(())
 }
 
-/// Once it has both its ways again the node gets its share when it is told to take it.
+/// Waits until the node reaches both the LACs and the core again, then undrains it.
 pub(super) fn give_back(stage: &mut Stage, victim: u8) -> Result<()> {
     wait_ways(&stage.bed, victim)?;
     stage.restore()?;

@@ -1,7 +1,8 @@
-//! LACs with `ipsec = "routed"`, and the address for transport mode, which one node announces.
+//! Scenario for LACs with `ipsec = "routed"`, and for failover of the transport mode address, which only one
+//! node announces.
 //!
-//! The link to the LACs' router stands in for the IPsec interface, because the host's kernel may lack ESP. A datagram that
-//! reaches the core's router has therefore left in clear text. The suite `ipsec` has real SAs.
+//! The link to the LAC router represents the IPsec interface, because the host's kernel may lack ESP. A
+//! datagram that reaches the core router has therefore left in clear text. The suite `ipsec` uses real SAs.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,8 @@
-//! Case 12: IPv6 of a real client, whose DHCPv6 client finds another node each time that it wants its prefix to go on.
+//! Scenario: a real client's DHCPv6 prefix delegation survives failovers, with a different node answering its
+//! Renew and its Rebind.
 //!
-//! The client's timers are hours long, so its clock is put forward; what it sends and when is its own doing.
+//! The client's timers last hours, so the test advances its clock. The client itself decides what to send and
+//! when.
 
 use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
@@ -15,24 +17,24 @@ use holdfast_lab::guest::Guest;
 use holdfast_lab::node_config::USER;
 use ipnet::Ipv6Net;
 
-/// Seconds: the prefix is renewed (T1), rebound by any server (T2, from the same moment), and a message is sent again.
+/// Clock steps in seconds: past T1 (Renew), from there past T2 (Rebind), and past a retransmission timer.
 const PAST_T1: u32 = 7_300;
 const FROM_T1_PAST_T2: u32 = 4_400;
 const PAST_RETRANSMISSION: u32 = 15;
-/// How long the client may take to see that it is time, or a node to answer.
+/// How long the client may take to notice an expired timer, or a node to answer.
 const LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
-/// In dhcp6c's log.
+/// Messages in dhcp6c's log.
 const RENEW: &str = "send renew";
 const REBIND: &str = "send rebind";
 const REPLY: &str = "receive reply";
 
-/// What the client has.
+/// The client's global IPv6 addresses.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     /// Learned from a Router Advertisement.
     link: Ipv6Addr,
-    /// Of the delegated prefix.
+    /// Taken from the delegated prefix.
     lan: Ipv6Addr,
 }
 
@@ -66,7 +68,7 @@ pub fn renewed(stage: &mut Stage) -> Result<()> {
     })?;
     stage.restore()?;
 
-    // Nobody hears the next Renew.
+    // Drop the next Renew, so that the client must rebind.
     let guest = stage.real_client()?.guest();
     let (renews, replies) = (count(guest, RENEW), count(guest, REPLY));
     RealClient::set_heard(&stage.bed.lac, false)?;
@@ -91,7 +93,8 @@ pub fn renewed(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// The client has what it had, all nodes know it, and both addresses reach the core and are reached from there.
+/// Checks that the client's addresses are unchanged, that all nodes have its prefix, and that both addresses
+/// can ping the core.
 fn expect_line(stage: &Stage, line: Line, prefix: Ipv6Net, when: &str) -> Result<()> {
     let client = stage.real_client()?;
     let found = Line {
@@ -112,7 +115,7 @@ fn expect_line(stage: &Stage, line: Line, prefix: Ipv6Net, when: &str) -> Result
     Ok(())
 }
 
-/// The delegated prefix, of which all nodes that run say the same.
+/// Returns the delegated prefix, on which all running nodes must agree.
 fn delegated(stage: &Stage, line: Line) -> Result<Ipv6Net> {
     let mut all = Vec::new();
     for node in stage.bed.nodes.values().filter(|node| node.pid().is_some()) {
@@ -135,7 +138,7 @@ fn delegated(stage: &Stage, line: Line) -> Result<Ipv6Net> {
     one.ok_or_else(|| Error::Unmet(format!("the nodes do not know one prefix: {all:?}")))
 }
 
-/// Whether a session is the client's. One that he had before and vanished from may still be there.
+/// Whether `session` is the client's current session. An abandoned earlier session may still exist.
 fn is_of(session: &SessionInfo, line: Line) -> bool {
     let prefix: Option<Ipv6Net> = session.link_prefix.as_ref().and_then(|net| net.parse().ok());
     prefix.is_some_and(|prefix| prefix.contains(&line.link))
@@ -157,7 +160,8 @@ fn owner(stage: &Stage, line: Line) -> Result<u8> {
     Err(Error::Unmet("nobody owns the real client's session".into()))
 }
 
-/// Puts the client's clock forward, and a datagram that is none of DHCPv6's has its DHCPv6 client look at it.
+/// Advances the client's clock, and sends a non-DHCPv6 datagram that wakes dhcp6c so that it checks its
+/// timers.
 fn put_forward(guest: &Guest, seconds: u32) -> Result<()> {
     guest.check(&format!(
         "date -s @$(($(date +%s) + {seconds})) || exit 1\n\
@@ -170,7 +174,7 @@ fn count(guest: &Guest, words: &str) -> usize {
     guest.read("dhcp6c.log").matches(words).count()
 }
 
-/// Until dhcp6c's log has these words so many times.
+/// Waits until `words` occurs at least `times` times in dhcp6c's log.
 fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
     let deadline = Instant::now() + LIMIT;
     while count(guest, words) < times {

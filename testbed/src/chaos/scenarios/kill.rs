@@ -1,4 +1,4 @@
-//! Case 1: a node dies or hangs.
+//! Scenarios in which a node is killed or hangs.
 
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use holdfast_lab::cluster::stage::Stage;
 use holdfast_lab::cluster::wall::{self, Dropped};
 use nix::sys::signal::Signal;
 
-/// A hung node stays so for this long.
 const HANG: Duration = Duration::from_secs(30);
 
 pub fn owner(stage: &mut Stage) -> Result<()> {
@@ -61,7 +60,7 @@ pub fn machine(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// SIGSTOP reaches no BIRD: only what watches over the process can withdraw the routes.
+/// Stops only the daemon. BIRD keeps running, so the supervising processes must withdraw the routes.
 pub fn stop(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     stage.note(format!("node {victim}"));
@@ -76,7 +75,7 @@ fn kill(stage: &mut Stage, victim: u8) -> Result<()> {
     stage.event(|bed: &mut Bed| {
         let node = bed.node(victim)?;
         node.kill()?;
-        // Nobody else takes over: it has to come back itself.
+        // A standalone node has no failover, so restart it.
         if alone { node.start() } else { Ok(()) }
     })?;
     stage.restore()

@@ -1,4 +1,5 @@
-//! The simulated LACs and the sites use L2TPv3. The real client has only L2TPv2.
+//! Scenario and lab settings for L2TPv3, which the simulated LACs and the sites use. The real client supports
+//! only L2TPv2.
 
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::stage::Stage;

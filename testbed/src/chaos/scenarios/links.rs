@@ -1,5 +1,5 @@
-//! Links that fail by chance: one side of a node, one direction or one protocol at a time, and now and then a process is killed
-//! besides. There is always a majority of nodes with nothing wrong.
+//! Scenario with random link failures: one link, direction or protocol of a node at a time, sometimes with a
+//! killed process. A majority of the nodes always stays healthy.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,25 +14,24 @@ use rand::seq::IndexedRandom;
 
 use super::half_dead::give_back;
 
-/// A failure lasts so long.
 const FAILURE: Duration = Duration::from_secs(15);
-/// Between a failure and the death of a process beside it.
+/// Maximum delay between the link failure and the kill.
 const LONGEST_BEFORE_KILL: Duration = Duration::from_secs(3);
 
-/// What fails of a node's links.
+/// A failure of a node's links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
-    /// The link to this router.
+    /// The link to this router is down.
     Link(u8),
-    /// The node does not hear this of the router.
+    /// This traffic from the router to the node is dropped.
     Deaf(u8, Dropped),
-    /// The router does not hear this of the node.
+    /// This traffic from the node to the router is dropped.
     Mute(u8, Dropped),
-    /// The node hears no other node.
+    /// All packets from the other nodes are dropped.
     DeafToMembers,
-    /// No other node hears it.
+    /// All packets to the other nodes are dropped.
     MuteToMembers,
-    /// No UDP passes between it and the other nodes.
+    /// UDP to and from the other nodes is dropped.
     WithoutUdp,
 }
 
@@ -52,14 +51,14 @@ const ALL: &[Failure] = &[
     Failure::WithoutUdp,
 ];
 
-/// A process that is killed, and started again when the links are whole.
+/// A process that is killed, and restarted once the links are repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Killed {
     Server(u8),
     Bird(u8),
 }
 
-/// One failure, and what dies besides.
+/// One link failure, with an optional killed process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Round {
     node: u8,
@@ -103,7 +102,7 @@ fn play(stage: &mut Stage, round: Round) -> Result<()> {
             Some(Killed::Bird(node)) => bed.node(node)?.start_speaker(),
         }
     })?;
-    // It has to own something, or its next failure harms nobody.
+    // The node must own groups again, or its next failure would test nothing.
     give_back(stage, node)
 }
 
@@ -112,7 +111,7 @@ impl Round {
         let one_of = |rng: &mut StdRng, nodes: &[u8]| *nodes.choose(rng).expect("a bed has nodes");
         let node = one_of(rng, nodes);
         let failure = *ALL.choose(rng).expect("there are some");
-        // A second node may be hit only where a majority is left without them.
+        // Involve a second node only if a majority remains without both.
         let may_lose_two = nodes.len() - 2 > nodes.len() / 2;
         let second = if may_lose_two { one_of(rng, nodes) } else { node };
         let killed = match rng.random_range(0..4) {

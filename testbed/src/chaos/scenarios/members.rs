@@ -1,11 +1,11 @@
-//! Case 8: members come and go.
+//! Scenarios that add, remove and replace cluster members.
 
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::stage::Stage;
 
 use super::restart::{CALL_RATE, order};
 
-/// Two more than at the beginning, and back.
+/// Adds two nodes, then removes them.
 pub fn grow_and_shrink(stage: &mut Stage) -> Result<()> {
     let newcomers = [next_id(stage), next_id(stage) + 1];
     for id in newcomers {
@@ -14,7 +14,7 @@ pub fn grow_and_shrink(stage: &mut Stage) -> Result<()> {
     newcomers.into_iter().rev().try_for_each(|id| leave(stage, id))
 }
 
-/// The dead node never comes back.
+/// Kills a node permanently and replaces it with a new one.
 pub fn replace(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     let newcomer = next_id(stage);
@@ -27,7 +27,7 @@ fn next_id(stage: &Stage) -> u8 {
     stage.bed.nodes.keys().last().map_or(1, |last| last + 1)
 }
 
-/// A node gets a certificate, the table, a vote and its share.
+/// Starts a new node, adds it as a voter and gives it its share of the groups.
 fn join(stage: &mut Stage, id: u8) -> Result<()> {
     let mut members: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     members.push(id);
@@ -43,7 +43,7 @@ fn join(stage: &mut Stage, id: u8) -> Result<()> {
     stage.restore()
 }
 
-/// A node, dead or alive, loses its vote and goes.
+/// Removes a node, running or not, from the cluster and the lab.
 fn leave(stage: &mut Stage, id: u8) -> Result<()> {
     let leader = stage.leader()?;
     stage.event_under_load(CALL_RATE, |bed| {
@@ -56,7 +56,7 @@ fn leave(stage: &mut Stage, id: u8) -> Result<()> {
     stage.restore()
 }
 
-/// The members learn their list by a reload, one after the other.
+/// Reloads each node in turn with the new member list.
 fn reload_with(stage: &mut Stage, members: &[u8]) -> Result<()> {
     stage.bed.set_members(members)?;
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();

@@ -1,4 +1,4 @@
-//! Case 2: the moments at which a kill hurts most.
+//! Scenarios that kill the owner at critical points of tunnel and call signalling.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use holdfast_lab::cluster::stage::{EXTRA, Stage};
 use holdfast_lab::load_generator::{Command, HangUp, Moment};
 use rand::RngExt;
 
-/// Kills at each kind of moment.
+/// Kills per kind of trigger.
 const ROUNDS: u32 = 2;
-/// Calls in a round in which not their number but the moment counts.
+/// Calls per round. A few are enough, because only the timing of the kill matters.
 const FEW: u32 = 40;
 /// How long the calls that are to be cleared may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
-/// A dead node comes back within this time.
+/// Maximum random delay before the killed node is restarted.
 const LONGEST_DOWN: Duration = Duration::from_secs(1);
 
-/// What was promised to a LAC or a client in the millisecond before must hold.
+/// Kills the owner right after it has acknowledged a message. The acknowledged state must survive.
 pub fn acknowledged(stage: &mut Stage) -> Result<()> {
     for _ in 0..ROUNDS {
         for moment in [
@@ -48,7 +48,7 @@ fn at(stage: &mut Stage, moment: Moment) -> Result<()> {
         (moment, count, Duration::ZERO),
         victim,
         |simulator| match moment {
-            // They leave all the time.
+            // The simulator sends HELLOs continuously.
             Moment::HelloAcknowledged => Ok(()),
             Moment::CallCleared => {
                 simulator.ask(&Command::HangUp {
@@ -64,7 +64,8 @@ fn at(stage: &mut Stage, moment: Moment) -> Result<()> {
     stage.restore()
 }
 
-/// What the LAC saw established is there; what it did not, its retransmission completes or fails cleanly.
+/// Kills the owner during a burst of calls. Established calls must survive, and the others must complete by
+/// retransmission or fail cleanly.
 pub fn burst(stage: &mut Stage) -> Result<()> {
     for _ in 0..ROUNDS {
         let victim = stage.owner()?;

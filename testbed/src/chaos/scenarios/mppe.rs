@@ -25,7 +25,7 @@ pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
     kill::owner(stage)
 }
 
-/// Five nodes in a row own the real client's session while it sends nothing.
+/// Hands the real client's idle session over five times.
 fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
     let Ok(address) = stage.real_client().map(|client| client.address().to_string()) else {
         stage.note("no real client, so no idle session".to_owned());
@@ -42,7 +42,7 @@ fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
     }
     let client = stage.real_client()?;
     client.expect_undisturbed()?;
-    // Two datagrams between the members carry each of these, if they arrive at another node.
+    // If such a packet arrives at a non-owner, inter-node forwarding needs two datagrams for it.
     let full_size = format!(
         "ping -c 3 -i 0.2 -W 2 -M do -s 1368 -I {} {CORE}",
         client.interface()

@@ -1,4 +1,5 @@
-//! Cases 5 to 7: partitions, routers that disagree, flows that move, a bad network between the nodes, a slow disk.
+//! Scenarios with network faults: partitions, inconsistent routers, ECMP rehashing and a lossy cluster
+//! network. Also has the slow disk scenario.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,14 +16,14 @@ use super::restart::order;
 const PARTITION: Duration = Duration::from_secs(30);
 /// Longer than any LAC waits for an answer.
 const NO_WAY: Duration = Duration::from_secs(90);
-/// Shorter than that: nobody can serve them.
+/// Shorter than a LAC's timeout, because no node can answer during this time.
 const ALL_WITHOUT_WAY: Duration = Duration::from_secs(8);
-/// A node may take so long to say that its way is back.
+/// How long a node may take to report that its reachability is restored.
 const WAY_BACK_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
-/// A fault that is one of two.
+/// Duration of each fault in a scenario with two phases.
 const HALF: Duration = Duration::from_secs(15);
-/// Between the nodes, each direction by itself.
+/// Applied independently to each direction between the nodes.
 const BAD: Impairment = Impairment {
     loss: 5.0,
     duplication: 5.0,
@@ -40,7 +41,7 @@ pub fn partition_leader(stage: &mut Stage) -> Result<()> {
     partition(stage, victim)
 }
 
-/// The node still has its LACs and its core, but no longer the others.
+/// Partitions a node from the other members. It still reaches the LACs and the core.
 fn partition(stage: &mut Stage, victim: u8) -> Result<()> {
     stage.note(format!("node {victim}"));
     stage.event_for(PARTITION, |bed| {
@@ -75,7 +76,7 @@ pub fn one_way(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// A firewall between the nodes stops UDP at the leader, which goes on leading by TCP.
+/// Blocks UDP between the leader and the other nodes. The leader must keep working over TCP.
 pub fn without_udp(stage: &mut Stage) -> Result<()> {
     let victim = stage.leader()?;
     stage.note(format!("node {victim}"));
@@ -104,7 +105,7 @@ pub fn without_udp(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// Neither router sees all nodes, and each misses another one.
+/// Each router loses its link to a different node.
 pub fn routers_differ(stage: &mut Stage) -> Result<()> {
     let ids: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     let [first, second, ..] = ids[..] else {
@@ -121,7 +122,8 @@ pub fn routers_differ(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// Whoever cannot answer a LAC must not own its tunnels: the owner of most groups for long, the leader, and all at once.
+/// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most groups, then the
+/// leader, then all nodes at once.
 pub fn no_way_to_lacs(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     without_way(stage, victim, NO_WAY)?;
@@ -145,7 +147,7 @@ pub fn no_way_to_lacs(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// It loses its groups at once, gets none back by itself, and its share when it is told to take it.
+/// Checks that a node without a route to the LACs loses its groups, and gets them back only after an undrain.
 fn without_way(stage: &mut Stage, victim: u8, time: Duration) -> Result<()> {
     stage.note(format!("node {victim}"));
     stage.event_for(time, set_ways(&[victim], false))?;
@@ -167,7 +169,8 @@ fn without_way(stage: &mut Stage, victim: u8, time: Duration) -> Result<()> {
     stage.restore()
 }
 
-/// Takes these nodes' ways to the LACs, or gives them back. The core stays in reach, and offers a default route.
+/// Returns an action that removes or restores these nodes' routes to the LACs. The core stays reachable and
+/// announces a default route.
 fn set_ways(nodes: &[u8], up: bool) -> impl FnOnce(&mut Bed) -> Result<()> {
     move |bed: &mut Bed| {
         bed.set_link_of_routers(up)?;
@@ -183,13 +186,13 @@ pub(super) fn owned(bed: &Bed) -> Result<BTreeMap<u8, u32>> {
     Ok(nodes.map(|member| (member.id, member.groups)).collect())
 }
 
-/// How the cluster sees a node.
+/// Returns a node's entry in the cluster status.
 pub(super) fn member(bed: &Bed, id: u8) -> Result<Member> {
     let found = bed.view()?.nodes.into_iter().find(|member| member.id == id);
     found.ok_or_else(|| Error::Unmet(format!("cluster status does not name node {id}")))
 }
 
-/// The routers hash half of all flows to other nodes; the owners stay who they are.
+/// A node returns, and the routers rehash half of all flows. No group may change its owner.
 pub fn ecmp_return(stage: &mut Stage) -> Result<()> {
     let victim = stage.bystander()?;
     stage.bed.node(victim)?.terminate()?;

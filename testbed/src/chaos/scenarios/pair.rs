@@ -25,7 +25,7 @@ pub fn promote_each(stage: &mut Stage) -> Result<()> {
     survive(stage, leader, BRIEF)
 }
 
-/// The survivor is cut off first, so it lacks the calls that the majority has answered since.
+/// The survivor is partitioned first, so it lacks the calls that the majority has answered since.
 pub fn promote_one_of_three(stage: &mut Stage) -> Result<()> {
     let survivor = stage.bystander()?;
     disturb(stage, BRIEF, |bed| partition(bed, survivor))?;
@@ -73,7 +73,7 @@ pub fn mistake_on_both_sides(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-/// From the previous release, as the package does it. The promoted node must still be able to roll back.
+/// Upgrades from the previous release as the package does. The promoted node must still be able to roll back.
 pub fn upgrade(stage: &mut Stage) -> Result<()> {
     let [old, new] = stage.bed.programs()?;
     let version = upgrade::wait_raised(&stage.bed, |version| version > 1)?;
@@ -137,8 +137,8 @@ fn survive(stage: &mut Stage, survivor: u8, outage: Duration) -> Result<()> {
     stage.restore()
 }
 
-/// An event whose calls may be discarded by a node that rides through. The simulated LACs have no call timeout, so
-/// they clear those calls afterwards.
+/// Injects a fault during which a node in ride-through may discard calls. The simulated LACs have no call
+/// timeout, so those calls are cleared afterwards.
 fn disturb(stage: &mut Stage, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
     stage.event_for(time, action)?;
     stage.dismiss()

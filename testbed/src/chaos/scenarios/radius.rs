@@ -1,4 +1,5 @@
-//! Case 11: RADIUS servers while nodes die. What the server heard is judged after each death ([`heard`]).
+//! Scenarios with FreeRADIUS while nodes fail. The accounting records are checked after each failure
+//! ([`heard`]).
 
 pub mod counters;
 mod database;
@@ -22,13 +23,14 @@ pub use database::takeovers;
 pub use kills::kills;
 pub use orders::orders;
 
-/// An interim comes within a minute and its jitter.
+/// Longer than the interim interval plus its jitter.
 const LIMIT: Duration = Duration::from_secs(100);
-/// How long reports may take to reach the server once all is calm: a lost one is repeated after seconds.
+/// How long accounting records may take to reach the server after a fault. A lost record is retransmitted
+/// within seconds.
 const REPORTED_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Who is in, as they see it themselves.
+/// Returns the subscribers that are online according to the simulator.
 fn living(stage: &mut Stage) -> Result<Living> {
     let sessions = stage.simulator.sessions()?;
     let open = sessions
@@ -39,7 +41,8 @@ fn living(stage: &mut Stage) -> Result<Living> {
         .collect())
 }
 
-/// Waits until the server has heard all that it is to hear and all tables agree with the subscribers, and judges what was heard.
+/// Waits until the accounting records and all session tables agree with the subscribers, then checks the
+/// records for consistency.
 pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
     let deadline = Instant::now() + REPORTED_LIMIT;
     let mut found = loop {
@@ -92,7 +95,7 @@ pub(super) fn billed_ends(stage: &Stage, sessions: &[String]) -> Result<Vec<i64>
         .collect())
 }
 
-/// What is in a node's table and should not be, or is not and should.
+/// Lists the differences between each node's session table and the online subscribers.
 fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
     for node in stage.bed.nodes.values() {
@@ -126,7 +129,7 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
     Ok(wrong)
 }
 
-/// What the server has been told of our subscribers.
+/// Returns the accounting records of the scenario's subscribers.
 fn of_subscribers(stage: &Stage) -> Result<Vec<heard::Record>> {
     let mut records = stage.bed.radius()?.accounting();
     records.retain(|record| record.get("User-Name").is_some_and(|user| user.starts_with('r')));

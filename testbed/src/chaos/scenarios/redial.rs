@@ -1,4 +1,5 @@
-//! Tunnels by the thousand that end and dial again by way of all nodes, while the ids of those before rest.
+//! Scenarios in which thousands of tunnels close and redial through all nodes, while the previous tunnel IDs
+//! are in hold-down.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -10,17 +11,18 @@ use holdfast_lab::load_generator::{Command, Plan, Report, Simulator, UNANSWERED}
 
 use super::sick::recover;
 
-/// Three waves of them leave less than every tenth id free.
+/// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
 const STORM_TUNNELS: u32 = 30_000;
 const WAVES: usize = 3;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 4, 1);
-/// A LAC gives up after 31 s.
+/// Allows several dial attempts, each of which a LAC gives up after 31 s.
 const DIALLED: Duration = Duration::from_secs(300);
 const CLOSED: Duration = Duration::from_secs(60);
 
-/// No LAC is given an id that still rests, so none is refused, and the sessions that are there notice nothing.
+/// Checks that no tunnel is refused because of an ID in hold-down, and that existing sessions are
+/// undisturbed.
 pub fn waves(stage: &mut Stage) -> Result<()> {
     for number in 1..=WAVES {
         // A node without a free ID does not answer.
@@ -43,7 +45,7 @@ pub fn storm(stage: &mut Stage) -> Result<()> {
 
 /// Returns how many tunnels were dialled again because their LAC had given up.
 fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
-    // Their 20,000 pings a second would take the processors that the waves need.
+    // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
     stage.simulator.ask(&Command::Ping {
         interval_ms: 1_000,
         host: None,
@@ -61,14 +63,15 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
     };
     let [relayed, takeovers] = ["relays_sent_total", "takeovers_total"]
         .map(|counter| move |stage: &Stage| stage.bed.counted(|name| name == counter));
-    // Each node has its share, also after a failover; else waves would not compare.
+    // Rebalance, so that waves are comparable even after a failover.
     let node = stage.bed.nodes.values().next().expect("there are three");
     node.ask(&["cluster", "rebalance"])?;
     let before = (relayed(stage)?, takeovers(stage)?);
-    // Each time others with the same addresses: one process would be busy with the tunnels that it has closed.
+    // Each wave uses a new simulator with the same addresses. A reused one would still be busy with its
+    // closed tunnels.
     let mut lacs = Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?;
     let begun = Instant::now();
-    // How many get in before their LAC gives up depends on the machine's speed, so the others dial again.
+    // The number that connect before their LAC times out depends on the machine's speed, so redial the rest.
     let report = watch_until(stage, "all tunnels are up", DIALLED, || {
         lacs.dial(tunnels, None)?;
         let report = lacs.report()?;
@@ -76,7 +79,7 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
     })?;
     let redialled = report.failures.get(UNANSWERED).copied().unwrap_or(0);
     let took = begun.elapsed().as_secs_f64();
-    // Tunnels that the table did not take, and calls that did not come up.
+    // Count tunnels that the session table rejected or that were lost, and calls that failed.
     let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed
         - redialled
         + report.tunnels_lost;
@@ -101,7 +104,7 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
     Ok(redialled)
 }
 
-/// Measures again and again how long the HELLOs of the established tunnels wait, until `poll` says that the wave is done.
+/// Repeatedly measures the HELLO response time of the established tunnels, until `poll` returns true.
 fn watch_until(
     stage: &mut Stage,
     what: &str,

@@ -1,4 +1,4 @@
-//! Cases 3 and 4: nodes are restarted one after the other, or all at once.
+//! Scenarios that drain or restart the nodes, one at a time or all at once.
 
 use std::time::{Duration, Instant};
 
@@ -9,15 +9,15 @@ use holdfast_lab::cluster::stage::Stage;
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
-/// Calls a second.
+/// Calls per second.
 pub(super) const CALL_RATE: f64 = 40.0;
-/// A drain or its opposite may take so long.
+/// Timeout for a drain or undrain.
 const ORDER_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(20);
-/// All nodes are away for this long at most.
+/// Maximum time for which all nodes are down.
 const LONGEST_DARK: Duration = Duration::from_secs(18);
 
-/// SIGTERM and a new start of each node, while calls arrive all the time. In a cluster, somebody completes each of them.
+/// Restarts each node with SIGTERM while calls arrive. In a cluster, no call may fail.
 pub fn rolling(stage: &mut Stage) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     let alone = !stage.is_cluster();
@@ -38,8 +38,8 @@ pub fn rolling(stage: &mut Stage) -> Result<()> {
     stage.expect_no_failures()
 }
 
-/// Everybody is told to restart at once, as by an upgrade that comes to all hosts in one night: they go one after the other, and have
-/// their shares again without an order.
+/// Requests a restart of all nodes at once, as an unattended upgrade would. They must restart one at a time
+/// and get their groups back automatically.
 pub fn together(stage: &mut Stage) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
     stage.event_under_load(CALL_RATE, |bed| {
@@ -79,7 +79,7 @@ pub(super) fn all_in_turn(bed: &mut Bed) -> Result<Vec<(Instant, Instant)>> {
     })
 }
 
-/// From when until when it was away.
+/// Restarts a node when its turn comes, and returns the start and end of its downtime.
 fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
     node.ask(&["shutdown", "--in-turn"])?;
     let gone = Instant::now();
@@ -88,7 +88,7 @@ fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
     Ok((gone, Instant::now()))
 }
 
-/// A drained node owns nothing, and then is restarted; what was its share comes back. Somebody completes each call.
+/// Drains, restarts and undrains each node. No call may fail.
 pub fn drain(stage: &mut Stage) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for id in nodes {
@@ -112,8 +112,8 @@ pub fn drain(stage: &mut Stage) -> Result<()> {
     stage.expect_no_failures()
 }
 
-/// Gives an order about a node and waits until it owns as many groups as is wanted. A node whose links have just come back is
-/// refused groups for some seconds.
+/// Runs `cluster drain` or `cluster undrain`, and waits until the node's group count satisfies `wanted`.
+/// Retries, because a node whose links have just recovered is refused groups for a few seconds.
 pub(super) fn order(bed: &mut Bed, order: &str, id: u8, wanted: impl Fn(u32) -> bool) -> Result<()> {
     let deadline = Instant::now() + ORDER_LIMIT;
     while let Err(error) = bed.node(id)?.ask(&["cluster", order, &id.to_string()]) {
@@ -142,13 +142,13 @@ pub(super) fn order(bed: &mut Bed, order: &str, id: u8, wanted: impl Fn(u32) -> 
     }
 }
 
-/// Every process at once; the logs on the disks are all that is left.
+/// Kills all nodes at once, so that only the Raft logs on disk survive.
 pub fn power(stage: &mut Stage) -> Result<()> {
     let dark = LONGEST_DARK.mul_f64(stage.rng.random_range(0.2..1.0));
     let sabotage = stage.setting.sabotage;
     stage.note(format!("dark for {:.1} s", dark.as_secs_f64()));
     stage.event(|bed| {
-        // All signals first: nobody may see another die.
+        // Send all signals first, so that no node sees another one die.
         for node in bed.nodes.values() {
             node.signal(Signal::SIGKILL)?;
         }

@@ -13,9 +13,9 @@ use holdfast_lab::load_generator::{Command, HangUp};
 
 use super::radius;
 
-/// A LAC gives up after 31 seconds.
+/// Longer than the 31 seconds after which a LAC gives up.
 const SHORT: Duration = Duration::from_secs(40);
-/// Between two rounds of calls.
+/// Interval between two rounds of calls.
 const ROUND: Duration = Duration::from_secs(2);
 /// An audit with the default keepalives takes three minutes.
 const TIMEOUT: Duration = Duration::from_secs(260);
@@ -30,12 +30,12 @@ pub fn short(stage: &mut Stage) -> Result<()> {
     reconfigure(stage, |text| text.replace(FAST_AUDIT, ""))
 }
 
-/// The same for five minutes and with the default settings. xl2tpd sends a HELLO every minute.
+/// A majority is dead for five minutes, with the default settings. xl2tpd sends a HELLO every minute.
 pub fn long(stage: &mut Stage) -> Result<()> {
     outage_with_bills(stage, Duration::from_secs(300), kill_majority)
 }
 
-/// No node can write, and the leader stays in office.
+/// No node can write to its disk, and the leader does not change.
 pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
     outage_with_bills(stage, Duration::from_secs(120), |bed| {
         bed.nodes
@@ -44,7 +44,7 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
     })
 }
 
-/// For the beds that have no RADIUS server.
+/// A majority is dead for 40 seconds, in a lab without RADIUS.
 pub fn without_bills(stage: &mut Stage) -> Result<()> {
     begin(stage, kill_majority)?;
     churn(stage, SHORT)?;
@@ -136,7 +136,7 @@ fn restart(bed: &mut Bed) -> Result<()> {
         .try_for_each(Node::spawn)
 }
 
-/// Causes the outage, and checks what a survivor tells the operator. Returns that survivor.
+/// Causes the outage, and checks a survivor's status, `why` output and metrics. Returns that survivor.
 fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
     stage.simulator.ask(&Command::Mark)?;
     fault(&mut stage.bed)?;

@@ -1,7 +1,8 @@
-//! An upgrade from the previous release, a rollback of all members, a second upgrade and its finalization.
+//! Scenario: an upgrade from the previous release, a rollback of all members, a second upgrade and its
+//! finalization.
 //!
-//! The stage has L2TPv3 over IP with RADIUS, the sites and the real client. [`kinds`] and the pseudowires add the other kinds of
-//! sessions.
+//! The fixture has L2TPv3 over IP with RADIUS, the sites and the real client. [`kinds`] and the pseudowires
+//! add the other kinds of sessions.
 
 mod kinds;
 

@@ -1,4 +1,5 @@
-//! Nodes that are alive but sick, and members that are far apart.
+//! Scenarios with sick nodes (CPU throttling, hung threads, stalled disks, blocked logs, a wrong clock), and
+//! with high latency between members.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,8 +23,8 @@ const SICK: Duration = Duration::from_secs(45);
 const DISK_STALL: Duration = Duration::from_secs(15);
 /// Shorter than the time after which a hung thread gets the daemon restarted.
 const HANG: Duration = Duration::from_secs(12);
-/// A throttled process is stopped and runs in turn, for these milliseconds: just short of the failure timeout, as under a cgroup's CPU quota, and
-/// far beyond the timeout.
+/// Throttling patterns, as milliseconds stopped and running. `THROTTLED` is just below the failure timeout,
+/// `QUOTA` resembles a cgroup CPU quota, and `LONG_PAUSES` is far above the timeout.
 const THROTTLED: (u64, u64) = (250, 30);
 const QUOTA: (u64, u64) = (90, 10);
 const LONG_PAUSES: (u64, u64) = (2_000, 4_000);
@@ -32,7 +33,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(150);
 const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(200);
 
-/// A follower, then the leader: each loses its groups and its traffic, and gets them back when it has recovered.
+/// Throttles a follower, then the leader. Each must lose its groups and its traffic, and get them back after
+/// recovering.
 pub fn throttled(stage: &mut Stage) -> Result<()> {
     for choose in [Stage::bystander, Stage::leader] {
         share_out(stage)?;
@@ -69,7 +71,7 @@ pub fn other_pauses(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// No node is better off, so the cluster lengthens its timers and all nodes stay announced.
+/// Throttles all nodes. The cluster must lengthen its timers, and all nodes must stay announced.
 pub fn all_throttled(stage: &mut Stage) -> Result<()> {
     share_out(stage)?;
     let all: Vec<u8> = stage.bed.nodes.keys().copied().collect();
@@ -89,7 +91,7 @@ pub fn all_throttled(stage: &mut Stage) -> Result<()> {
     recover(stage)
 }
 
-/// Its probes are answered all the while.
+/// Hangs the leader's control thread. The node keeps answering heartbeats.
 pub fn hung_thread(stage: &mut Stage) -> Result<()> {
     share_out(stage)?;
     let victim = stage.leader()?;
@@ -103,7 +105,7 @@ pub fn hung_thread(stage: &mut Stage) -> Result<()> {
     expect_comeback(stage, victim)
 }
 
-/// Every call is logged, so each node's log blocks at once.
+/// Blocks log output on all nodes. Every call is logged, so the fault takes effect at once.
 pub fn blocked_log(stage: &mut Stage) -> Result<()> {
     stage.outage("logs blocked", SICK, |bed| {
         inflict_on_all(bed, Ailment::BlockedLog)
@@ -133,7 +135,7 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
     super::ride_through::end(stage)
 }
 
-/// Calls succeed and failover works, without any configuration.
+/// Adds latency between the members. Calls and failover must work without any configuration change.
 pub fn far_apart(stage: &mut Stage) -> Result<()> {
     stage.outage("members 150 ms apart", DISK_STALL, |bed| {
         bed.mesh.set_round_trip(ROUND_TRIP);
@@ -155,7 +157,8 @@ pub fn far_apart(stage: &mut Stage) -> Result<()> {
     recover(stage)
 }
 
-/// The node says that its watch process is missing. `frozen` shows what that process is for.
+/// Checks that a node warns when its watch process is missing. The scenario `frozen` tests that process's
+/// function.
 pub fn unwatched(stage: &mut Stage) -> Result<()> {
     let first = *stage.bed.nodes.keys().next().expect("a bed has nodes");
     for runs in [false, true] {
@@ -166,7 +169,8 @@ pub fn unwatched(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// The certificate is not valid yet. systemd restarts the daemon after any exit code but 0 and 2.
+/// Starts a node whose clock makes its certificate not yet valid. It must exit with code 1, because systemd
+/// restarts the daemon after any code but 0 and 2.
 pub fn wrong_clock(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     stage.event(|bed| bed.node(victim)?.kill())?;
@@ -219,14 +223,15 @@ fn while_throttled(
     })
 }
 
-/// Every node owns groups afterwards.
+/// Rebalances the cluster, so that every node owns groups.
 fn share_out(stage: &mut Stage) -> Result<()> {
     wait_for(stage, "all nodes to be healthy", is_healthy)?;
     let node = stage.bed.nodes.values().next().expect("a bed has nodes");
     node.ask(&["cluster", "rebalance"]).map(drop)
 }
 
-/// The node owns no groups, does not lead, gets no traffic, and `cluster status` on the leader says why.
+/// Checks that the node owns no groups, is not the leader and gets no traffic, and that `cluster status`
+/// gives the reason.
 fn expect_relieved(stage: &mut Stage, victim: u8, why: &str) -> Result<()> {
     let other = stage.bed.nodes.values().find(|node| node.id != victim);
     let leader = other.expect("a cluster has other nodes").view()?.leader;
@@ -247,12 +252,12 @@ fn expect_comeback(stage: &mut Stage, victim: u8) -> Result<()> {
     wait_for(stage, "the node to take its groups back", |view| {
         owns(view, victim)
     })?;
-    // A new process does not wait longer because of this relapse when the next scenario makes it sick.
+    // Restart the node to reset its backoff, which would delay its recovery in the next scenario.
     stage.bed.node(victim)?.terminate()?;
     recover(stage)
 }
 
-/// Both routers send to all nodes.
+/// Checks that both routers use all nodes.
 pub(super) fn expect_announced(stage: &mut Stage) -> Result<()> {
     for (router, prefix) in [(1, ANYCAST.to_string()), (2, POOL.to_owned())] {
         let nodes = stage.bed.router(router).nodes_for(&prefix)?;

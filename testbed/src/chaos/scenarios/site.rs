@@ -1,4 +1,4 @@
-//! Case 10: a site with a network of its own, of which no pool knows anything.
+//! Scenario: a subscriber with a fixed address and a routed network, both outside all pools.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
     let address = client.address();
     client.put_behind(HOST)?;
     expect(address == ADDRESS, || format!("the site was given {address}"))?;
-    // The owner of the session alone is sent what is for the site, and each node would take it.
+    // The router sends the site's traffic only to the session's owner, but every node has a route for it.
     let owner = wait_for(stage, "one node for the site", |hops| hops.len() == 1)?[0];
     for node in stage.bed.nodes.values() {
         for network in NETWORKS {
@@ -33,7 +33,7 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
     stage.real_client()?.ping_from(HOST)?;
     stage.note(format!("node {owner}"));
 
-    // The others forward what does not reach the owner.
+    // The other nodes forward the traffic while the owner's core link is down.
     stage.bed.set_router_link(2, owner, false)?;
     wait_for(stage, "the other nodes for the site", |hops| {
         hops.len() == 2 && !hops.contains(&owner)
@@ -81,7 +81,7 @@ fn in_blocks(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the core's router sends what is for each of the site's networks to such nodes.
+/// Waits until the core router's next hops for each of the site's networks satisfy `fits`.
 fn wait_for(stage: &Stage, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
     wait_for_routes(stage, NETWORKS, what, fits)
 }

@@ -23,9 +23,9 @@ pub const NAME: &str = "soak";
 
 const PING_INTERVAL_MS: u64 = 250;
 const HELLO_INTERVAL_MS: u64 = 500;
-/// Between two subscribers that hang up.
+/// Interval between two hang-ups.
 const CHURN_INTERVAL: Duration = Duration::from_secs(3);
-/// Between two episodes.
+/// Pause between two episodes of faults.
 const CALM: Duration = Duration::from_secs(20);
 const MESH_LOSS_PERCENT: f64 = 3.0;
 /// A busy machine may need more time than one attempt to restore the lab allows.
@@ -125,7 +125,7 @@ fn set_radius_down(bed: &Bed, is_down: bool) -> Result<()> {
         .signal(if is_down { Signal::SIGSTOP } else { Signal::SIGCONT })?)
 }
 
-/// The other members must have their quorum back first.
+/// Replaces a lost node, after restoring the quorum of the other members.
 fn replace(bed: &mut Bed, lost: u8) -> Result<u8> {
     bed.heal()?;
     for node in bed
@@ -216,7 +216,8 @@ fn log(stage: &Stage, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// UTC as in the nodes' logs, and the lab's time as in the checks.
+/// Formats the time as UTC, to match the nodes' logs, and as seconds since the lab started, to match the
+/// checks.
 fn time(stage: &Stage) -> Result<String> {
     let (unix, lab) = (
         holdfast::io::clock::unix().as_secs(),

@@ -1,4 +1,5 @@
-//! Case 9: who does not belong to the cluster gets nowhere, is counted, and disturbs nobody.
+//! Scenario: non-members connect to the cluster port. They must be rejected and counted, without disturbing
+//! any session.
 
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
@@ -12,18 +13,17 @@ use rand::RngExt;
 
 use super::super::intruder::Intruder;
 
-/// The stranger's number, which no member has.
+/// A node ID that no member has.
 const STRANGER: u8 = 99;
-/// How long it keeps trying.
+/// How long the foreign node keeps trying to connect.
 const PERSISTENCE: Duration = Duration::from_secs(5);
-/// Datagrams and connections full of garbage, to each node.
+/// Number of datagrams, and of connections, with random data per node.
 const GARBAGE: u32 = 200;
 const LONGEST_GARBAGE: usize = 1200;
-/// A node that takes nothing is not waited for.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// A node of another cluster, under a number of its own and under that of a member; then intruders with its certificates and
-/// without any; then noise.
+/// Starts a node of another cluster, with an unused ID and then with a member's ID. Then connects with that
+/// cluster's certificates and with none, and finally sends random data.
 pub fn knock(stage: &mut Stage) -> Result<()> {
     let victim = stage.owner()?;
     let seed: u64 = stage.rng.random();
@@ -73,12 +73,12 @@ fn door(node: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(mesh::address(node)), mesh::PORT)
 }
 
-/// Everything that the nodes have refused from the network between them.
+/// Sums the nodes' counters of refused cluster connections and datagrams.
 fn refusals(bed: &Bed) -> Result<u64> {
     bed.counted(|name| name.starts_with("peers_") && name.contains("_refused"))
 }
 
-/// Random octets to both of a node's ports for members.
+/// Sends random bytes to a node's UDP and TCP cluster ports.
 fn shout(member: SocketAddr, seed: u64) -> io::Result<()> {
     use rand::{Rng, SeedableRng};
     let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
@@ -86,7 +86,7 @@ fn shout(member: SocketAddr, seed: u64) -> io::Result<()> {
     for _ in 0..GARBAGE {
         let mut octets = vec![0; rng.random_range(1..LONGEST_GARBAGE)];
         rng.fill_bytes(&mut octets);
-        // A full socket and a closed connection are the node's good right.
+        // Errors are expected: the node may drop datagrams and close connections.
         let _ = socket.send_to(&octets, member);
         if let Ok(mut stream) = TcpStream::connect_timeout(&member, CONNECT_LIMIT) {
             let _ = stream.write_all(&octets);

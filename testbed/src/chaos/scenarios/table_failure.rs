@@ -15,12 +15,12 @@ use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 use super::sick::{expect_announced, recover};
 
-/// Longer than a LAC retransmits, and than the parent process tolerates a dead thread.
+/// Longer than a LAC's timeout, and longer than the parent process tolerates a dead thread.
 const FROZEN: Duration = Duration::from_secs(75);
-/// Longer than a frozen member stays beside one that forwards.
+/// Longer than a frozen member keeps running once another member forwards.
 const BETWEEN_RESTARTS: Duration = Duration::from_secs(15);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A configured user that does not dial otherwise, and its password.
+/// The user whose login triggers the panic. It is not used otherwise, and its password equals its name.
 const FATAL_USER: &str = "site";
 
 /// One login makes `apply` panic on all members.
@@ -84,7 +84,7 @@ fn stay_frozen(stage: &mut Stage, cause: impl FnOnce(&mut Bed) -> Result<()>) ->
     expect_announced(stage)
 }
 
-/// The first node is restarted, and then the others are told to restart at the same time, as by a package upgrade.
+/// Restarts the first node, then requests a restart of all others at once, as a package upgrade would.
 fn restart_all(stage: &mut Stage) -> Result<()> {
     let counted = packets(&stage.bed)?;
     stage.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
@@ -133,7 +133,7 @@ fn restart_others(bed: &mut Bed) -> Result<()> {
     outcome
 }
 
-/// As the chart's hook does it. The package runs the same command without a time limit.
+/// Stops a node as the Helm chart's hook does. The package runs the same command without a timeout.
 fn stop_in_turn(node: &mut Node) -> Result<&mut Node> {
     node.ask(&["shutdown", "--in-turn", "--patience=120s"])?;
     node.reap()?;

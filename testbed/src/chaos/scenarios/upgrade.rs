@@ -1,7 +1,8 @@
-//! Case 3: a rolling upgrade to a release whose rows carry one more field.
+//! Scenario: a rolling upgrade to a simulated later release whose rows have one more field.
 //!
-//! While one old program runs the table stays at the old version and no row has the field, for an old program would lose it. Once
-//! the upgrade is finalized the version rises, and a node that goes back after that must refuse to start, and say why.
+//! While any old binary runs, the table keeps the old version and no row has the field, because an old binary
+//! would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must refuse
+//! to start and log the reason.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,11 +16,11 @@ use holdfast_lab::error::expect_that;
 
 use super::restart::CALL_RATE;
 
-/// The version is looked at each second, by the leader, and its last message from a member may be some time ago.
+/// The leader checks the version once per second, and its last message from a member may be older than that.
 const RAISE_LIMIT: Duration = Duration::from_secs(10);
-/// Calls arrive for some seconds, and then the tables of all nodes are alike.
+/// Calls arrive for a few seconds, after which the tables of all nodes must converge.
 const ALIKE_LIMIT: Duration = Duration::from_secs(10);
-/// Both programs take calls for so long before it is looked what they have written.
+/// How long both releases take calls before their rows are checked.
 const MIXED: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 
@@ -28,7 +29,7 @@ pub fn all(stage: &mut Stage) -> Result<()> {
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a bed has nodes");
     let [old, next] = stage.bed.programs()?;
     let version = wait_raised(&stage.bed, |version| version > 1)?;
-    // There and back while both are at work: it is no one-way street yet.
+    // Upgrade one node and roll it back, which must work before the finalization.
     replace(stage, first, &next, version)?;
     replace(stage, first, &old, version)?;
     for id in nodes {
@@ -41,7 +42,7 @@ pub fn all(stage: &mut Stage) -> Result<()> {
     expect_new_field(stage)
 }
 
-/// Another program from here on, by a restart. While calls arrive and are up the table's version must be this one.
+/// Restarts a node with another binary while calls arrive, and checks that the table stays at `version`.
 pub(super) fn replace(stage: &mut Stage, id: u8, program: &Path, version: u32) -> Result<()> {
     let mut seen = Vec::new();
     stage.event_under_load(CALL_RATE, |bed| {
@@ -73,7 +74,8 @@ pub(super) fn finalize(stage: &mut Stage) -> Result<()> {
     })
 }
 
-/// The old program refuses, names the version that it lacks, and nobody else notices.
+/// Downgrades a node after the finalization. The old binary must refuse to start and name the table version
+/// that it lacks.
 pub(super) fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result<()> {
     let [old, next] = stage.bed.programs()?;
     let mut said = String::new();
@@ -96,7 +98,7 @@ pub(super) fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result
     stage.restore()
 }
 
-/// The version is the old one, and no row has the new field.
+/// Checks that the table has the old version and that no row has the new field.
 fn expect_held_back(stage: &mut Stage, version: u32, seen: &[(u8, View)]) {
     for (id, view) in seen {
         if view.table_version != version {
@@ -110,7 +112,7 @@ fn expect_held_back(stage: &mut Stage, version: u32, seen: &[(u8, View)]) {
     }
 }
 
-/// Waits until all nodes have the same version of the table, one that is wanted.
+/// Waits until all nodes have the same table version and it satisfies `wanted`.
 pub(super) fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32> {
     wait(bed, RAISE_LIMIT, "one version of the table, risen", |views| {
         let version = views.first()?.table_version;
@@ -119,8 +121,8 @@ pub(super) fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32
     })
 }
 
-/// Waits until all nodes have the field in equally many rows: those of the calls that arrive, for what was there before is
-/// written anew only when it changes.
+/// Waits until all nodes have the new field in the same number of rows. Only new calls have it, because
+/// existing rows are rewritten only when they change.
 fn expect_new_field(stage: &mut Stage) -> Result<()> {
     let mut rows = 0;
     stage.event_under_load(CALL_RATE, |bed| {
@@ -157,7 +159,7 @@ fn wait<T>(bed: &Bed, limit: Duration, what: &str, look: impl Fn(&[View]) -> Opt
     }
 }
 
-/// What each node says.
+/// Returns each node's cluster status.
 fn views(bed: &Bed) -> Result<Vec<(u8, View)>> {
     let nodes = bed.nodes.values();
     nodes.map(|node| Ok((node.id, node.view()?))).collect()

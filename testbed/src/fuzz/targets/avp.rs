@@ -1,4 +1,5 @@
-//! AVPs one by one, hidden ones too: nothing panics, and hiding is undone by unhiding.
+//! Fuzz target for individual AVPs, including hidden ones. Nothing may panic, and unhiding must reverse
+//! hiding.
 
 use holdfast_protocol::Secret;
 use holdfast_protocol::avp::{Avps, hide, unhide};

@@ -1,6 +1,6 @@
-//! An input as a sequence of messages, each behind its length in two octets.
+//! Splits a fuzz input into messages, each prefixed with a two-byte length.
 
-/// The messages of an input; the last may be cut off.
+/// Iterates over the messages of an input. The last may be truncated.
 pub fn chunks(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = input.split_first_chunk::<2>()?;

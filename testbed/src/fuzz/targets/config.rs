@@ -1,5 +1,5 @@
-//! The configuration: text of a file, and after the first NUL the environment, one `NAME=VALUE` a line. Nothing panics,
-//! and every refusal says what is wrong.
+//! Fuzz target for the configuration. The input is the file's text, then a NUL and the environment with one
+//! `NAME=VALUE` per line. Nothing may panic, and every error must have a message.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! L2TP header and control messages: nothing panics, and what was understood is written so that it is understood alike.
+//! Fuzz target for L2TP headers and control messages. Nothing may panic, and every decoded message must
+//! survive re-encoding.
 
 use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{Packet, decode};
@@ -34,7 +35,7 @@ pub fn run(datagram: &[u8]) {
     }
 }
 
-/// Writes a message and reads it back.
+/// Checks that encoding and decoding a message gives the same message.
 fn same_again(message: &Message, header: header::ControlHeader) {
     let octets = message.encode(header, None);
     let Ok(Packet::Control(packet)) = decode(&octets) else {

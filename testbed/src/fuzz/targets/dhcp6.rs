@@ -1,4 +1,5 @@
-//! DHCPv6 messages of a subscriber: nothing panics, and what is answered fits the least MTU and is said by the server alone.
+//! Fuzz target for a subscriber's DHCPv6 messages. Nothing may panic, and every reply must be a server
+//! message that fits the minimum MTU.
 
 use std::net::Ipv6Addr;
 
@@ -21,6 +22,6 @@ pub fn run(received: &[u8]) {
     assert!(reply.len() <= ANSWER_MAX);
     assert!(matches!(reply[0], ADVERTISE | REPLY));
     assert_eq!(reply[1..4], received[1..4]);
-    // No server answers another one's answer.
+    // A server must not respond to a server message.
     assert!(answer(&server, &reply).is_err());
 }

@@ -1,4 +1,4 @@
-//! Ethernet frames from a pseudowire's peer, and from a trunk behind an offload header.
+//! Fuzz target for Ethernet frames from a pseudowire's peer, and from a trunk with a virtio offload header.
 
 use std::sync::Arc;
 use std::time::Duration;

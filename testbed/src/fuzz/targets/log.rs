@@ -1,8 +1,9 @@
-//! The durable log after its files were damaged: opening it never panics, and an entry that was long durable is there
-//! or the log refuses to open.
+//! Fuzz target for a Raft log with damaged files. Opening it must not panic, and must either fail or preserve
+//! every entry that was synced well before the end.
 //!
-//! The input is a list of edits, six octets each: the file, what to do, where (two octets), a value, a length. Edits may
-//! repair the checksums of frames, so that damage behind them is reached too; then any outcome but a panic is right.
+//! The input is a list of six-byte edits: file, operation, offset (two bytes), value and length. An edit may
+//! recompute the frame checksums, to reach the code behind the checksum test. After that, any outcome except
+//! a panic is acceptable.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -13,13 +14,13 @@ use holdfast_cluster::Table;
 use holdfast_cluster::log::{Disk, DiskFile, DiskLog, DiskLogOptions, LogStore, SnapshotMeta};
 use raft::eraftpb::{ConfState, Entry};
 
-/// Octets; a few dozen entries fill one.
+/// Segment size in bytes. A few dozen entries fill a segment.
 const SEGMENT: u64 = 8192;
 /// Entries in the undamaged log; each was made durable before the next was written.
 const ENTRIES: u64 = 60;
 /// The snapshot holds the entries up to this one.
 const SNAPSHOT: u64 = 20;
-/// The end of the log may be a write that was cut short; what lies well before it may not.
+/// The last entry that must survive. Damage to later entries looks like a torn write.
 const LONG_DURABLE: u64 = ENTRIES - 2;
 const FRAME_HEADER: usize = 24;
 const FRAME_MAGIC: [u8; 4] = *b"HfR\xa7";
@@ -53,7 +54,7 @@ pub fn run(edits: &[u8]) {
     }
 }
 
-/// Does one edit; tells whether it made wrong octets look right, which no accident does.
+/// Applies one edit. Returns whether it recomputed checksums, which accidental damage never does.
 fn apply(files: &mut Files, edit: &[u8]) -> bool {
     let [file, what, high, low, value, length] = *edit else {
         return false;
@@ -111,7 +112,7 @@ fn repair(path: &Path, octets: &mut [u8]) -> bool {
     true
 }
 
-/// The files of a log that was written as it should be.
+/// Writes a valid log and returns its files.
 fn undamaged() -> Files {
     let disk = MemoryDisk::default();
     let mut log = open(disk.clone()).expect("an empty log opens");
@@ -155,7 +156,7 @@ fn members() -> ConfState {
     }
 }
 
-/// Opens the log on a disk in memory; its lock alone is a real file.
+/// Opens the log on an in-memory disk. Only the lock is a real file.
 fn open(disk: MemoryDisk) -> Result<DiskLog, holdfast_cluster::log::LogError> {
     let options = DiskLogOptions {
         segment_octets: SEGMENT,

@@ -18,7 +18,7 @@ mod table;
 mod tunnel;
 mod v3;
 
-/// A function that takes any input.
+/// A fuzz target, whose function must handle any input.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     pub name: &'static str,

@@ -1,4 +1,5 @@
-//! Datagrams from a LAC and packets from the core on the packet path: decapsulation, clamping, fragments, errors, large packets.
+//! Fuzz target for the packet path in both directions: decapsulation, MSS clamping, fragmentation, ICMP
+//! errors, filters and offloads.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub fn run(datagram: &[u8]) {
     joined(datagram);
 }
 
-/// `v3` is the transport of the tunnel, if it uses L2TPv3.
+/// Runs the input through both directions of a tunnel. `v3` is the transport if the tunnel uses L2TPv3.
 fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     let mut table = table(v3);
     let policy = Policy {
@@ -75,7 +76,7 @@ fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
         }
     }
     decrypted(&mut table, &policy, datagram);
-    // Whatever the datagram would carry, sent the other way.
+    // Also treat the input, with and without its tunnel headers, as a downstream packet.
     down(&table, &policy, datagram);
     down(&table, &policy, datagram.get(8..).unwrap_or_default());
 }
@@ -84,7 +85,7 @@ fn peer(v3: Option<Transport>) -> SocketAddr {
     SocketAddr::from((LAC.0, if v3 == Some(Transport::Ip) { 0 } else { LAC.1 }))
 }
 
-/// A frame that another node has passed: first as it is, then as the content of a correctly encrypted packet.
+/// Treats the input as an MPPE frame from inter-node forwarding: first unchanged, then correctly encrypted.
 fn decrypted(table: &mut ForwardingTable, policy: &Policy, content: &[u8]) {
     let mut encrypted = [&[0, 0xfd, 0, 0], content].concat();
     Chain::new(&MPPE_KEY).encrypt(&mut encrypted[2..]);
@@ -97,7 +98,8 @@ fn decrypted(table: &mut ForwardingTable, policy: &Policy, content: &[u8]) {
     }
 }
 
-/// A packet of a subscriber whose filter permits what has ports alone: whatever it is told fits and is well formed.
+/// Runs the input through a filter that permits only some UDP and TCP. Any reply to a denied packet must be
+/// well formed.
 fn filtered(packet: &[u8]) {
     let Ok(view) = View::parse(packet) else {
         return;
@@ -125,7 +127,8 @@ fn filtered(packet: &[u8]) {
     }
 }
 
-/// Packets one behind another, each behind its length: whatever is made of them stands for all, and comes apart again.
+/// Coalesces a sequence of length-prefixed packets. The output must cover every packet and be splittable
+/// again.
 fn joined(input: &[u8]) {
     let mut octets = input.to_vec();
     let mut coalescer = Coalescer::new(true, true);
@@ -149,7 +152,7 @@ fn joined(input: &[u8]) {
     assert_eq!(added, 0);
 }
 
-/// A packet behind the kernel's header: its parts make the whole.
+/// Splits a GSO packet with a virtio header. The segments must be contiguous.
 fn large(input: &[u8]) {
     let Some((header, packet)) = input.split_first_chunk() else {
         return;
@@ -232,7 +235,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             Encapsulation::V3,
         )
     };
-    // Half of both internets, so that most packets are held against what passes all the same.
+    // Protect half of the IPv4 and IPv6 address space, so that many packets reach the check for exceptions.
     let ours = ["128.0.0.0/1", "8000::/1"].map(|net| net.parse().expect("a prefix"));
     table.apply(TableUpdate::Protected(Arc::new(Protected::new(
         ours,

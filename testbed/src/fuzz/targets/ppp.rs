@@ -1,8 +1,8 @@
-//! PPP frames in sequence against a link: LCP, PAP, CHAP, IPCP, IPV6CP and whatever else. Nothing panics, every frame that
-//! leaves can be read, and nothing is open without an accepted row.
+//! Fuzz target that feeds a sequence of PPP frames (LCP, PAP, CHAP, IPCP, IPV6CP and others) to a link.
+//! Nothing may panic, every frame sent must parse, and the link must not come up without an accepted row.
 //!
-//! What the fuzzer cannot know, identifiers and random values, it need not: an empty frame acknowledges our last
-//! Configure-Request, a frame of one octet answers our last CHAP Challenge.
+//! The fuzzer does not have to guess identifiers and random values: an empty frame acknowledges the link's
+//! last Configure-Request, and a one-byte frame answers its last CHAP Challenge.
 
 use super::chunks;
 
@@ -16,12 +16,13 @@ use holdfast_ppp::{
     AuthMethod, AuthRequest, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Output, Secret, Transition, Verdict,
 };
 
-/// Where the code stands in a frame: behind address, control and protocol.
+/// Offset of the code in a frame, after the address, control and protocol fields.
 const CODE_AT: usize = 4;
 const STEP: Duration = Duration::from_millis(400);
 
 pub fn run(input: &[u8]) {
-    // The first octet decides how the peer has to authenticate itself, as PAP is out of reach behind CHAP.
+    // The first byte selects the authentication methods, because PAP would be unreachable if CHAP always came
+    // first.
     let Some((choice, input)) = input.split_first() else {
         return;
     };
@@ -61,19 +62,19 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// Our last frames that ask for an answer, as far as they have none.
+/// The link's most recent unanswered requests.
 #[derive(Default)]
 struct Sent {
     request: Vec<u8>,
-    /// The one before, if none of them has been acknowledged since.
+    /// The previous Configure-Request, if none has been acknowledged since.
     before: Vec<u8>,
     challenge: Vec<u8>,
-    /// The challenge is one of MS-CHAPv2.
+    /// Whether the challenge is for MS-CHAPv2.
     ms_chap: bool,
 }
 
 impl Sent {
-    /// Does what the owner of a link does with its outputs.
+    /// Handles the link's outputs as a session would.
     fn drain(&mut self, link: &mut Link, now: Duration) {
         while let Some(output) = link.poll_output() {
             match output {
@@ -112,7 +113,7 @@ impl Sent {
         frame
     }
 
-    /// A Response of the right form with the Challenge's identifier: 16 octets of MD5, 49 of MS-CHAPv2.
+    /// Builds a well-formed CHAP Response to the last Challenge: 16 octets for MD5, 49 for MS-CHAPv2.
     fn response(&self) -> Vec<u8> {
         let Some(id) = self.challenge.get(CODE_AT + 1) else {
             return Vec::new();
@@ -126,7 +127,7 @@ impl Sent {
     }
 }
 
-/// Computes the proof, and then lets everybody in: the fuzzer cannot guess one.
+/// Runs the credential check, but accepts every login, because the fuzzer cannot guess a valid response.
 fn judge(request: &AuthRequest) -> Verdict {
     let accepted = request.verify(&Secret::new(*b"password"));
     let address = Ipv4Addr::new(100, 64, 0, 2);

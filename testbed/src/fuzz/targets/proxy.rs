@@ -1,4 +1,5 @@
-//! What a LAC has negotiated and heard for us, AVPs 26 to 33: each value behind its length in two octets.
+//! Fuzz target for proxy LCP and proxy authentication (AVPs 26 to 33). Each value in the input has a two-byte
+//! length prefix.
 
 use super::chunks;
 

@@ -1,4 +1,5 @@
-//! RADIUS packets: nothing panics, whoever they claim to be from, and what was understood is written so that it is understood alike.
+//! Fuzz target for RADIUS requests and replies. Nothing may panic, and every parsed packet must survive
+//! re-encoding.
 
 use holdfast::aaa::radius::reply::{self, Asked};
 use holdfast::aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};

@@ -1,5 +1,5 @@
-//! What the disk and other nodes may hold for the session table: commands are judged without a panic, the table says the
-//! same after a snapshot, and any octets at all may stand where a snapshot should.
+//! Fuzz target for session table commands and snapshots, as read from disk or from other nodes. No input may
+//! cause a panic, and the table must be unchanged by a snapshot and restore.
 
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::ExtendedBatch;
@@ -23,7 +23,7 @@ pub fn run(input: &[u8]) {
     same_after_snapshot(&table);
 }
 
-/// Writes the table and reads it back.
+/// Snapshots and restores the table, checks that it is unchanged, and returns the copy.
 pub(super) fn same_after_snapshot(table: &Table) -> Table {
     let mut restore = Restore::default();
     let image = table.image();

@@ -1,8 +1,8 @@
-//! Control messages in sequence against a tunnel that answers: nothing panics, nothing leaves before it is accepted,
-//! and a tunnel born again from its row is the same.
+//! Fuzz target that feeds a sequence of L2TP control messages to a responding tunnel. Nothing may panic, and
+//! a tunnel restored from its snapshot must have the same state.
 //!
-//! The sequence and session numbers of each message are the input's; only the header's tunnel id is made to fit, as the
-//! tunnel would not see the message otherwise.
+//! The first message must be an SCCRQ. All header fields come from the input, and the local tunnel ID is
+//! fixed.
 
 use super::chunks;
 
@@ -13,7 +13,7 @@ use holdfast_protocol::header::{Packet, decode};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId};
 
-/// Between two messages; long enough for retransmissions and timeouts to come into play.
+/// Time between two messages. Long enough for retransmissions and timeouts to occur.
 const STEP: Duration = Duration::from_millis(700);
 
 pub fn run(input: &[u8]) {
@@ -45,7 +45,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// A tunnel for an SCCRQ.
+/// Creates a tunnel if `datagram` is a valid SCCRQ.
 fn open(datagram: &[u8]) -> Option<Connection> {
     let Ok(Packet::Control(packet)) = decode(datagram) else {
         return None;

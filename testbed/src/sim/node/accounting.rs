@@ -1,5 +1,6 @@
-//! Accounting as the daemon delivers it: each owner has the server receive what its groups owe, with the traffic that all nodes tell of a
-//! session that is gone, and takes off the table what the server has confirmed.
+//! Simulates the daemon's delivery of accounting records. Each owner sends the pending records of its groups,
+//! and removes them from the table when the server confirms them. A Stop includes the traffic that all nodes
+//! report for the session.
 
 use std::time::Duration;
 
@@ -15,16 +16,17 @@ use super::process::Process;
 use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
 
-/// Ticks between two looks.
+/// Ticks between two accounting rounds.
 const LOOK_TICKS: u64 = 10;
-/// Ticks for which a request is under way, at most: its repetitions are among them.
+/// Maximum ticks for which a request is in flight, including retransmissions.
 const FLIGHT_TICKS: u64 = 100;
-/// Ticks after which a proposal of accounting has come to nothing.
+/// Ticks after which an accounting proposal is considered lost.
 const VERDICT_TICKS: u64 = 300;
-/// How many of a thousand requests the server does not receive, however often they are sent, and how many of its answers are lost.
+/// Probability, per mille, that a request is lost despite retransmissions. Responses are lost with the same
+/// probability.
 const LOST: u64 = 250;
 
-/// All that is accounted.
+/// The RADIUS server group that receives all records.
 const GROUP: &str = "isp";
 
 #[derive(Debug)]
@@ -34,7 +36,7 @@ struct Flight {
     request: Request,
 }
 
-/// What one process knows of accounting.
+/// Accounting state of one process.
 #[derive(Debug)]
 pub(super) struct Books {
     sender: Sender,
@@ -42,10 +44,12 @@ pub(super) struct Books {
     cursor: u64,
     groups: Vec<Ownership>,
     flights: Vec<Flight>,
-    /// Acknowledged and told, and when it is time to look what has come of it.
+    /// Pending `Acknowledge` proposals, each with the tick at which it times out. `told` holds the `Finalize`
+    /// proposals.
     asked: Vec<(u64, Vec<u64>)>,
     told: Vec<(u64, u64)>,
-    /// From then on the server misses nothing: what is not delivered by the end is not delivered.
+    /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
+    /// failure.
     well_from: Duration,
     dice: Dice,
 }
@@ -176,7 +180,7 @@ impl Process {
         gathered
     }
 
-    /// The table says what it has accepted.
+    /// Checks the table for the results of pending proposals.
     fn hear_of_proposals(&mut self) {
         let table = self.runtime.table.replica().table();
         let (ticks, now) = (self.ticks, self.now);

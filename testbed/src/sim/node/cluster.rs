@@ -1,4 +1,5 @@
-//! A process among the other members: the failure detector, and the frames that the engines exchange.
+//! Cluster communication of a simulated process: the failure detector, and the frames that the engines
+//! exchange.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -146,7 +147,7 @@ impl Relayable {
 }
 
 impl Process {
-    /// A message from another node.
+    /// Processes a message from another node.
     pub fn on_wire(&mut self, from: u64, wire: Wire) {
         if wire.is_stream() {
             self.note_stream(from);
@@ -223,7 +224,7 @@ impl Process {
         self.out.push(Out::Wire { to, after, wire });
     }
 
-    /// The other members that answer.
+    /// Returns the other members that are alive.
     pub(super) fn others(&self) -> Vec<NodeId> {
         self.cluster.known().others.iter().copied().collect()
     }
@@ -269,7 +270,7 @@ impl Process {
         }
     }
 
-    /// The leader reassigns the groups of nodes that are down or step aside, and those without an owner.
+    /// On the leader, reassigns unowned groups and the groups of nodes that are down or degraded.
     fn give_away_groups(&mut self) {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica().leadership().term;

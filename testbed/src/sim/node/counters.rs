@@ -1,4 +1,5 @@
-//! Traffic and its counters, as the packet threads count it and the daemon's checkpoint keeps it: what is shown was written before.
+//! Simulates subscriber traffic, its counters and their checkpoints. As in the daemon, a value is reported
+//! only after it has been written to disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,12 +16,12 @@ use super::process::Process;
 use super::wire::Wire;
 use crate::sim::facts::{Billing, Fact};
 
-/// Ticks between two packets of some session.
+/// Ticks between two simulated packets.
 const PACKET_TICKS: u64 = 5;
-/// Ticks between two writings, after which the others are told, too.
+/// Ticks between two checkpoints. Each checkpoint is also reported to the other nodes.
 const WRITE_TICKS: u64 = 500;
 
-/// The two files in a node's data folder. They outlive its processes.
+/// The two counter files in a node's data directory. They survive restarts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Files(Arc<Mutex<[String; 2]>>);
 
@@ -30,7 +31,7 @@ impl Files {
     }
 }
 
-/// What one process knows of the traffic.
+/// Traffic counters of one process.
 #[derive(Debug)]
 pub(super) struct Counters {
     pub(super) files: Files,
@@ -67,12 +68,12 @@ impl Counters {
         self.counted.get(id).copied().unwrap_or_default()
     }
 
-    /// What this node has forwarded of a session itself.
+    /// Returns the session's traffic that this node has forwarded.
     pub(super) fn own(&self, id: &str) -> Totals {
         self.exchange.reports.count_own(id, self.counted(id))
     }
 
-    /// The same with what the others have told.
+    /// Returns the session's traffic, including the reports of other nodes.
     pub(super) fn all(&self, id: &str) -> Totals {
         self.exchange.reports.count(id, self.counted(id)).sum()
     }
@@ -84,12 +85,12 @@ impl Counters {
         )
     }
 
-    /// Of the sessions whose Stops have lower numbers `node` has said its last word.
+    /// Returns the sequence number below which `node` has reported its final counters for all Stops.
     pub(super) fn closed_before(&self, node: u64) -> u64 {
         self.exchange.reports.closed_before(NodeId::new(node))
     }
 
-    /// What another node has forwarded itself.
+    /// Stores another node's report of the traffic that it has forwarded.
     pub(super) fn take_report(&self, from: u64, report: &[u8]) {
         assert!(
             self.exchange.reports.take(NodeId::new(from), report).is_some(),
@@ -99,7 +100,8 @@ impl Counters {
 }
 
 impl Process {
-    /// Any node forwards the data of any session.
+    /// Counts a packet for a random session, because any node can forward any session's data. Also writes
+    /// checkpoints.
     pub(super) fn carry_traffic(&mut self) {
         if self.counters.is_billing {
             if !self.counters.state.has_begun {
@@ -133,7 +135,8 @@ impl Process {
         }
     }
 
-    /// The counters are the only way in which an owner learns of the frames that other nodes have switched.
+    /// Copies the counts of switched frames into the counters, an owner's only evidence of frames that other
+    /// nodes have switched.
     fn count_switched_frames(&mut self) {
         let tunnels = self.replica().table().tunnels();
         let ids =
@@ -159,7 +162,7 @@ impl Process {
             .collect()
     }
 
-    /// Those of the table, and those that are gone while their Stops lack their traffic.
+    /// Returns the IDs of sessions in the table, and of ended sessions whose Stop has no traffic totals yet.
     fn accountable_ids(&self) -> Vec<String> {
         let open_stops = self
             .replica()
@@ -182,14 +185,15 @@ impl Process {
             .exchange
             .reports
             .retain(|id| figures.sums.get(id).is_some());
-        // Nobody compares clocks here.
+        // The timestamp is unused here.
         let frames = reports::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
         self.show_counters(&figures.sums);
         self.send_reports(&frames);
     }
 
     pub(super) fn show_counters(&mut self, sums: &Sums) {
-        // Of one that is gone nothing is shown: its Stop says what the log says, which a node that restarts may lack for a moment.
+        // Skip ended sessions. Their Stop takes its totals from the Raft log, which a restarting node may
+        // briefly lack.
         for id in self.session_ids() {
             let octets = sums.get(&id).expect("it is accountable").shown.rx_octets;
             self.fact(Fact::Counted {

@@ -15,7 +15,7 @@ use super::process::Process;
 /// The health monitor decides about ride-through every so many ticks.
 const DECISION_TICKS: u64 = 5;
 
-/// What one process knows about its threads.
+/// Health monitoring state of one process.
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
     monitor: Monitor,
@@ -27,7 +27,7 @@ pub(super) struct Pulse {
 }
 
 impl Process {
-    /// At each tick. Returns whether the table's thread runs.
+    /// Updates the node's health at each tick. Returns `false` if the table's thread is hung.
     pub(super) fn check_health(&mut self) -> bool {
         let (now, pulse) = (self.now, &mut self.pulse);
         let (ticked, table_ran) = pulse.ticked.unwrap_or((now, now));
@@ -73,7 +73,7 @@ impl Process {
         )
     }
 
-    /// As after a reload with this `[cluster] failure_timeout`.
+    /// Applies `[cluster] failure_timeout`, as a reload would.
     pub(super) fn set_shortest_timeout(&mut self, timeout: Duration) {
         self.liveness.set_shortest_timeout(timeout);
     }
@@ -85,7 +85,7 @@ impl Process {
         }
     }
 
-    /// What the best of the other nodes that are not sick can surely do.
+    /// Returns the best confirmed reachability among the other serving nodes that are not sick.
     pub(super) fn best_of_healthy(&self) -> Option<Extent> {
         let (health, mut ways) = (self.liveness.health(), self.liveness.ways());
         ways.retain(|node, _| *node != self.node() && !health[node].is_sick());

@@ -1,4 +1,4 @@
-//! A node's machine: its disk, its clock, and the process that runs on it, or is stopped, or is dead.
+//! A simulated host: its disk, its clock, and a process that is running, paused or dead.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -17,22 +17,23 @@ use super::wire::Wire;
 use crate::sim::dice::Dice;
 use crate::sim::setup::Setup;
 
-/// After a longer stop, a node drops the PPP frames and SCCRQs that have queued up, and after a still longer one all control messages.
+/// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_LIFE`, it drops
+/// all queued control messages.
 const SETUP_LIFE: Duration = Duration::from_secs(1);
 const CONTROL_LIFE: Duration = Duration::from_secs(10);
-/// After a longer stop, the datagrams of other nodes are lost.
+/// After a longer pause, queued datagrams from other nodes are dropped.
 const STALE: Duration = Duration::from_millis(200);
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Death {
-    /// kill -9: what was written stays.
+    /// SIGKILL: all written data survives.
     Killed,
-    /// What was not synced is lost.
+    /// Data that was not synced is lost.
     PowerLoss,
 }
 
-/// Something that reaches a process.
+/// An input for a process.
 #[derive(Debug)]
 pub enum Arrival {
     Datagram { from: SocketAddr, octets: Vec<u8> },
@@ -41,31 +42,31 @@ pub enum Arrival {
     Tick { boot: u64 },
 }
 
-/// See the module.
+/// The simulated host of one node.
 #[derive(Debug)]
 pub struct Machine {
     id: u64,
     installed: Installation,
     process: Option<Process>,
     boots: u64,
-    /// Stopped since then, and what has arrived.
+    /// When the process was paused. Its inputs queue up in `backlog`.
     stopped: Option<Duration>,
     /// When its process started, and since when it has run without a pause.
     started: Duration,
     steady_since: Duration,
     backlog: VecDeque<Arrival>,
     routes: Routes,
-    /// The clock shows `shown` at `at` and runs `rate` millionths too fast.
+    /// The local clock read `shown` at simulation time `at`, and drifts by `rate` ppm.
     at: Duration,
     shown: Duration,
     rate: i64,
-    /// What the wall clock shows when the other one shows nothing: it may be set at any time.
+    /// Offset of the wall clock from the monotonic clock. It may change at any time.
     epoch: Duration,
     /// `[cluster] failure_timeout`.
     shortest_timeout: Duration,
     /// No sync returns before this time.
     disk_stalled_until: Duration,
-    /// Taken out of service, for good.
+    /// Permanently out of service.
     retired: bool,
     dice: Dice,
 }
@@ -93,7 +94,7 @@ impl Machine {
             routes: Routes::default(),
             at: Duration::ZERO,
             shown: dice.between(Duration::from_secs(10), Duration::from_secs(100_000)),
-            // Half a per mille is worse than any real clock.
+            // A drift of 500 ppm is worse than any real clock.
             rate: dice.below(1001) as i64 - 500,
             epoch: Duration::from_secs(1_800_000_000),
             shortest_timeout: Duration::ZERO,
@@ -128,7 +129,7 @@ impl Machine {
         self.retired
     }
 
-    /// It is never started again, by an operator's will or because its disk is lost.
+    /// Marks the node as never restarting, because an operator removed it or its disk is lost.
     pub fn retire(&mut self) {
         self.retired = true;
     }
@@ -161,7 +162,7 @@ impl Machine {
             .is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
     }
 
-    /// The kernel's routes change.
+    /// Sets the kernel's routes.
     pub fn set_routes(&mut self, routes: Routes) {
         self.routes = routes;
     }
@@ -171,24 +172,24 @@ impl Machine {
         self.shortest_timeout = timeout;
     }
 
-    /// No sync returns before this time.
+    /// Blocks all disk syncs until `until`.
     pub fn stall_disk(&mut self, until: Duration) {
         self.disk_stalled_until = until;
     }
 
-    /// The clock jumps ahead, as after a suspension.
+    /// Moves the clock forward, as after a suspend.
     pub fn jump(&mut self, now: Duration, ahead: Duration) {
         self.shown = self.clock(now) + ahead;
         self.at = now;
         self.steady_since = now;
     }
 
-    /// The wall clock is set, ahead or back.
+    /// Steps the wall clock forward or backward.
     pub fn set_wall_clock(&mut self, epoch: Duration) {
         self.epoch = epoch;
     }
 
-    /// Starts a process; its number, for its ticks.
+    /// Starts a process. Returns its boot number, which identifies its ticks.
     pub fn start(&mut self, now: Duration, setup: &Setup) -> u64 {
         self.boots += 1;
         (self.started, self.steady_since) = (now, now);
@@ -221,7 +222,8 @@ impl Machine {
         }
     }
 
-    /// It runs again and finds what has arrived; what a LAC sent may be too old, and what the others said is in its sockets still.
+    /// Resumes a paused process and delivers its backlog. Datagrams are dropped if the pause was too long;
+    /// stream data is always delivered.
     pub fn resume(&mut self, now: Duration) -> Vec<Out> {
         let Some(since) = self.stopped.take() else {
             return Vec::new();
@@ -246,7 +248,7 @@ impl Machine {
         out
     }
 
-    /// An operator's order to the process, if it runs.
+    /// Runs an operator's command on the process, unless it is paused or dead.
     pub fn order<R>(
         &mut self,
         now: Duration,
@@ -259,7 +261,7 @@ impl Machine {
         Some((result, process.take_out()))
     }
 
-    /// Lets the process handle something. Nothing comes of it while it is stopped or dead.
+    /// Delivers an input and returns the outputs. A paused process queues the input, and a dead one drops it.
     pub fn handle(&mut self, now: Duration, arrival: Arrival) -> Vec<Out> {
         let clock = self.clock(now);
         let Some(process) = &mut self.process else {
@@ -271,7 +273,7 @@ impl Machine {
             return Vec::new();
         }
         if self.stopped.is_some() {
-            // However long it sleeps, one tick wakes it.
+            // Queue at most one tick, however long the pause is.
             let first_tick = || {
                 !self
                     .backlog

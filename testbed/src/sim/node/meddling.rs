@@ -1,4 +1,4 @@
-//! Interferes with the sessions of a process: panics in actors, and CoA and Disconnect requests.
+//! Injects actor panics, and CoA and Disconnect requests, into a simulated process.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::process::Process;
 use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
 
-/// Ticks after which an order that is not done is sent again.
+/// Ticks after which an unfinished CoA or Disconnect request is sent again.
 const REPEAT_TICKS: u64 = 25;
 
 impl Process {
@@ -27,7 +27,7 @@ impl Process {
         Some(format!("session {}/{} panics", ids.0, ids.1))
     }
 
-    /// Does one thing that the dice choose. Returns a description, or `None` if there was no session to do it to.
+    /// Injects a random panic or request. Returns a description, or `None` if there is no session.
     pub fn meddle(&mut self, dice: &mut Dice) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
@@ -73,7 +73,7 @@ impl Process {
         online
     }
 
-    /// A request for a session of any node.
+    /// Injects a CoA or Disconnect request for a random session of any node.
     fn receive_order(&mut self, dice: &mut Dice, disconnects: bool) -> Option<String> {
         let online = self.online();
         let (ids, row) = online.get(dice.index(online.len()))?;

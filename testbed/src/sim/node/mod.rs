@@ -1,4 +1,5 @@
-//! A node of the simulation: the daemon's engines ([`super::runtime`]), and stand-ins for the threads around them.
+//! A simulated node: the daemon's engines ([`super::runtime`]), and simulated versions of the threads around
+//! them.
 
 mod accounting;
 mod cluster;

@@ -1,5 +1,5 @@
-//! What an operator orders of a node, as the daemon's `server/membership.rs` and `server/cluster_orders.rs` carry it out, a step at
-//! a time.
+//! Executes operator commands on a simulated node, one step at a time as the daemon does: add or remove a
+//! member, drain, rebalance and transfer the leadership.
 
 use holdfast::members::placement::{Moves, check_removal, plan_moves};
 use holdfast_cluster::NodeId;
@@ -11,8 +11,8 @@ use super::process::Process;
 use super::table::Input;
 
 impl Process {
-    /// The next step towards a new voter: a learner first, and a vote once it has the table. To be asked of the leader; `true` when
-    /// it is done.
+    /// Takes the next step to add a voter: adds the node as a learner, then promotes it when it has caught
+    /// up. Call on the leader. Returns `true` when done.
     pub fn add_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if group.voters.contains(&NodeId::new(node)) && !group.is_joint() {
@@ -29,7 +29,8 @@ impl Process {
         false
     }
 
-    /// The next step towards a group without a member: its groups go, then the lead, then the member. As above.
+    /// Takes the next step to remove a member: moves its groups, transfers its leadership, then removes it.
+    /// Call on the leader. Returns `true` when done.
     pub fn remove_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if !group.contains(NodeId::new(node)) {
@@ -51,7 +52,7 @@ impl Process {
         false
     }
 
-    /// Drains one node, gives one its share back, or does so for all.
+    /// Drains node `from`, or returns node `to` its share of the groups. With neither, rebalances all nodes.
     pub fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
         let (from, to) = (from.map(NodeId::new), to.map(NodeId::new));
         let shares = self.replica().table().shares();
@@ -74,13 +75,13 @@ impl Process {
         }
     }
 
-    /// Has another voter lead, if this node does.
+    /// Transfers the leadership to another voter, if this node is the leader.
     pub fn pass_lead(&mut self) {
         self.inbox.push_back(Input::PassLead { at_once: false });
         self.drain();
     }
 
-    /// A witness leads only while nobody else can.
+    /// Makes a witness give up the leadership, which it should hold only while no other node can.
     pub(super) fn lead_as_witness(&mut self) {
         let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
         if self.witness_leadership.tick(leads_as_witness) {

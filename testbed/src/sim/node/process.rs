@@ -1,4 +1,5 @@
-//! One process of a node. It feeds the daemon's engines, and turns what they do into packets for the world and facts for the invariants.
+//! A simulated daemon process. It drives the daemon's engines, and converts their outputs to packets for the
+//! network and facts for the invariant checkers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -35,7 +36,7 @@ use crate::sim::facts::{About, Fact};
 use crate::sim::runtime::{Event, Runtime, Start};
 use crate::sim::setup::Setup;
 
-/// What a process wants of the world.
+/// An output of a process, which the simulation carries out.
 #[derive(Debug)]
 pub enum Out {
     /// A datagram for a LAC.
@@ -44,17 +45,17 @@ pub enum Out {
         octets: Vec<u8>,
         about: About,
     },
-    /// A message for another node, after a while.
+    /// A message for another node, to be sent after the delay `after`.
     Wire { to: u64, after: Duration, wire: Wire },
-    /// The table's thread continues after a while.
+    /// Resumes the table's thread after the delay `after`.
     Resume { after: Duration },
     /// The process takes over groups, which disturbs calls like a move that an operator orders.
     GroupsMove,
-    /// For the invariants.
+    /// An event for the invariant checkers.
     Fact(Fact),
 }
 
-/// What outlives the processes of a node.
+/// The parts of a node that survive a process restart.
 #[derive(Debug)]
 pub(super) struct Installation {
     pub(super) config: Arc<Config>,
@@ -63,7 +64,7 @@ pub(super) struct Installation {
     pub(super) files: Files,
 }
 
-/// See the module.
+/// One run of the daemon on a simulated node.
 #[derive(Debug)]
 pub struct Process {
     pub(super) id: u64,
@@ -71,7 +72,7 @@ pub struct Process {
     pub(super) runtime: Runtime,
     pub(super) cluster: Arc<Cluster>,
     pub(super) liveness: Liveness,
-    /// Members that own nothing.
+    /// Members that own no groups.
     pub(super) witnesses: BTreeSet<NodeId>,
     pub(super) witness_leadership: WitnessLeadership,
     /// There has been no leader or no quorum for a while.
@@ -85,7 +86,7 @@ pub struct Process {
     pub(super) inbox: VecDeque<Input>,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
-    /// By the simulation's clock.
+    /// End of a disk stall, in simulation time.
     pub(super) disk_stalled_until: Duration,
     pub(super) groups: Vec<Ownership>,
     pub(super) counters: Counters,
@@ -94,14 +95,14 @@ pub struct Process {
     /// CoA and Disconnect requests that this process has received and not answered yet.
     pub(super) orders: Vec<RemoteOrder>,
     pub(super) relayable: Relayable,
-    /// By this node's clock.
+    /// Start time by this node's clock.
     pub(super) started: Duration,
-    /// Of the stream from each other node.
+    /// Pauses in the stream from each other node.
     pub(super) pauses: BTreeMap<u64, StreamPauses>,
     pub(super) dice: Dice,
     /// This node's clock.
     pub(super) now: Duration,
-    /// Its wall clock.
+    /// This node's wall clock.
     pub(super) unix: Duration,
     /// The simulation's clock.
     pub(super) world: Duration,
@@ -110,7 +111,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts with what the disk holds. The function is long because it names every field.
+    /// Starts a process from the state on disk. The function is long because it initializes every field.
     pub(super) fn start(
         now: Duration,
         (id, boot): (u64, u64),
@@ -183,7 +184,7 @@ impl Process {
         self.runtime.table.replica()
     }
 
-    /// Which process of its node this is.
+    /// Returns the boot number, which distinguishes the successive processes of a node.
     pub fn boot(&self) -> u64 {
         self.boot
     }
@@ -192,13 +193,13 @@ impl Process {
         std::mem::take(&mut self.out)
     }
 
-    /// Sets the simulation's clock and this node's two. To be called before every input.
+    /// Sets the simulation time and this node's monotonic and wall clocks. Call before every input.
     pub fn set_time(&mut self, world: Duration, now: Duration, unix: Duration) {
         (self.world, self.now, self.unix) = (world, now, unix);
         self.runtime.set_time(now, unix);
     }
 
-    /// Ten milliseconds have passed, or more.
+    /// Runs the periodic work. Ticks are at least 10 ms apart.
     pub fn on_tick(&mut self, routes: Routes) {
         self.ticks += 1;
         self.inbox.push_back(Input::Tick);
@@ -220,7 +221,7 @@ impl Process {
         self.drain();
     }
 
-    /// A datagram from a LAC.
+    /// Processes a datagram from a LAC.
     pub fn on_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
         self.relayable.note_datagram(&octets);
         self.runtime.handle_datagram(from, octets);
@@ -231,7 +232,7 @@ impl Process {
         NodeId::new(self.id)
     }
 
-    /// Whether this process acts for a group.
+    /// Returns whether this process is the active owner of `group`.
     pub(super) fn owns(&self, group: Group) -> bool {
         self.runtime.has_groups() && self.groups[group.index()].owner == self.node()
     }
@@ -240,7 +241,7 @@ impl Process {
         self.out.push(Out::Fact(fact));
     }
 
-    /// Proposes a command whose verdict nobody needs.
+    /// Proposes a command and ignores the result.
     pub(super) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
         self.runtime.table.propose(ReplyTo::Nobody, command.into());
     }

@@ -18,20 +18,21 @@ use crate::sim::configuration::RADIUS_SECRET as SECRET;
 use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
 
-/// While all goes wrong: how many of a thousand packets are lost either way, come twice, and how many requests are refused.
+/// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
+/// duplicated, a request is rejected.
 const LOST: u64 = 100;
 const DOUBLED: u64 = 100;
 const REFUSED: u64 = 50;
-/// How long an answer is under way.
+/// Minimum and maximum delay of a reply.
 const FAST: (u64, u64) = (1, 30);
 const SLOW: (u64, u64) = (300, 3_000);
 const SLOW_ONES: u64 = 200;
 const FIRST_SERVER: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 10);
-/// The first server is dead for this part of each of these spans.
+/// The first server is down for `DEAD` at the start of each period.
 const SPAN: Duration = Duration::from_secs(30);
 const DEAD: Duration = Duration::from_secs(10);
 
-/// A packet of a server.
+/// A server's reply in transit.
 #[derive(Debug)]
 struct Flight {
     lands_at: Duration,
@@ -40,15 +41,15 @@ struct Flight {
     octets: Vec<u8>,
 }
 
-/// What one process knows of RADIUS.
+/// The RADIUS client of one process, and its simulated servers.
 pub(super) struct Radius {
     client: Client,
-    /// By the client's token.
+    /// Reply callbacks, by request token.
     takers: BTreeMap<u64, Taker>,
     flights: Vec<Flight>,
-    /// From then on the servers are well.
+    /// The servers have no faults after this time.
     well_from: Duration,
-    /// No two Accepts of a run are alike.
+    /// Counter that makes each Access-Accept of a run unique.
     accepts: u64,
     dice: Dice,
 }
@@ -91,7 +92,7 @@ impl Process {
         self.drain_client();
     }
 
-    /// Time passes for the client, and what the servers have sent arrives.
+    /// Delivers the replies that are due, and runs the client's timers.
     pub(super) fn poll_radius(&mut self) {
         let now = self.now;
         let radius = &mut self.radius;
@@ -145,7 +146,7 @@ impl Process {
         }
     }
 
-    /// The server's work, and what the network makes of it.
+    /// Has the simulated server answer a request, and applies loss, delay and duplication.
     fn send_to_server(&mut self, endpoint: EndpointId, socket: u16, octets: &Arc<[u8]>) {
         let troubled = self.world < self.radius.well_from;
         let into_span = Duration::from_micros((self.world.as_micros() % SPAN.as_micros()) as u64);
@@ -211,7 +212,8 @@ impl Process {
     }
 }
 
-/// The records of each LAC's second subscriber overlap: all have the same /48, or a /56 in it. All but one must do without IPv6.
+/// Returns a static delegated prefix for each LAC's second subscriber. These prefixes overlap (the same /48,
+/// or a /56 in it), so only one of those subscribers can get IPv6.
 fn static_prefix(user: &[u8]) -> Option<Vec<u8>> {
     let number: u32 = std::str::from_utf8(user).ok()?.parse().ok()?;
     let length = if number & 0x100 == 0 { 48 } else { 56 };

@@ -15,14 +15,15 @@ use super::process::{Out, Process};
 use super::wire::Wire;
 use crate::sim::facts::Fact;
 
-/// How often, per mille, a round runs out of time after handing out an effect, and the pause until the next round.
+/// Probability, per mille, that a round runs out of time after an effect. The next round starts after
+/// `PAUSE`.
 const CUT_SHORT: u64 = 20;
 const PAUSE: Duration = Duration::from_micros(300);
 
-/// What waits for the table's thread, besides the engines' requests.
+/// An input for the table's thread, other than the engines' requests.
 #[derive(Debug)]
 pub(super) enum Input {
-    /// From another member.
+    /// A Raft message from another member.
     Message(Vec<u8>),
     Members(MemberChange),
     PassLead {
@@ -79,14 +80,15 @@ impl Process {
         }
     }
 
-    /// The table's thread has waited long enough.
+    /// Resumes the table's thread after a disk wait or a pause.
     pub fn on_resume(&mut self) {
         self.busy = false;
         self.apply();
         self.drain();
     }
 
-    /// Reads everything from the table that its effects would have told: at the start, and after a snapshot has replaced it.
+    /// Reads the group owners and reports every session as an effect. Used at startup and after a snapshot
+    /// has replaced the table.
     pub(super) fn read_table(&mut self) {
         self.read_groups();
         for (tunnel, found) in self.runtime.table.replica().table().tunnels() {
@@ -133,7 +135,7 @@ impl Process {
         while let Some(input) = self.inbox.pop_front() {
             match input {
                 Input::Message(message) => replica.receive(&message)?,
-                // The operator repeats the order until it is carried out.
+                // Errors are ignored, because the operator repeats the command until it succeeds.
                 Input::Members(change) => drop(replica.propose_members(&[change])),
                 Input::PassLead { at_once: true } => drop(replica.pass_leadership_at_once(&self.witnesses)),
                 Input::PassLead { at_once: false } => drop(replica.pass_leadership_on(&BTreeSet::new())),

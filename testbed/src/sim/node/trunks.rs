@@ -1,4 +1,5 @@
-//! The trunk of the Ethernet pseudowires, as the daemon's `watchers/trunks.rs` and `operator/trunks.rs` follow it.
+//! Simulates failures of the Ethernet pseudowires' trunk, and the daemon's reaction (`watchers/trunks.rs` and
+//! `operator/trunks.rs`).
 
 use std::time::Duration;
 
@@ -17,13 +18,14 @@ use crate::sim::setup::Setup;
 
 pub const TRUNK: &str = "trunk";
 
-/// A trunk stays pulled for this long.
+/// Duration of one trunk failure.
 const PERIOD: Duration = Duration::from_secs(15);
 
 /// Ticks between two checks of the trunk.
 const LOOK_TICKS: u64 = 10;
 
-/// When which node's trunk is pulled: at most one at a time, and only while there are faults.
+/// Schedule of trunk failures. At most one node's trunk is unplugged at a time, and only during the fault
+/// phase.
 #[derive(Clone, Copy, Debug)]
 pub struct Cables {
     seed: u64,
@@ -61,7 +63,7 @@ impl Process {
         now < self.cluster.fresh_until() && self.runtime.is_attached(TRUNK, vlan)
     }
 
-    /// At each tick.
+    /// Checks the trunks, and moves groups away from a failed one. Called at each tick.
     pub(super) fn look_at_trunk(&mut self) {
         if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;

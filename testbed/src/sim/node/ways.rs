@@ -1,4 +1,5 @@
-//! A node's ways to the LACs and to the core, looked at as the daemon's `watchers/ways` does, and what follows for the routers.
+//! Checks a simulated node's routes to the LACs and to the core as the daemon's reachability watcher does,
+//! and derives the node's route announcement.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,10 +18,10 @@ use super::process::Process;
 const LOOK_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
 /// The address that LACs dial.
 const OWN: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
-/// A place in the internet.
+/// An internet address, used to look up the route to the core.
 const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
-/// What the node's kernel and its BIRD would say.
+/// The routing state that the node's kernel and BIRD would report.
 #[derive(Clone, Copy, Debug)]
 pub struct Routes {
     pub lacs: Found,
@@ -39,7 +40,7 @@ impl Default for Routes {
     }
 }
 
-/// What one process knows of its ways.
+/// Reachability state of one process.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     lacs: Lookout,
@@ -50,24 +51,25 @@ pub(super) struct Watch {
     blind: Option<Duration>,
     looks: u32,
     next: Duration,
-    /// `None` before the first look.
+    /// `None` before the first poll.
     pub(super) ways: Option<Ways>,
 }
 
 impl Process {
-    /// Looks, if it is time to.
+    /// Polls the routes if the interval has elapsed.
     pub(super) fn look_at_ways(&mut self, routes: Routes) {
         if self.now < self.watch.next {
             return;
         }
         self.watch.next = self.now + LOOK_INTERVAL;
         if self.witnesses.contains(&self.node()) {
-            // It has no LACs.
+            // A witness serves no LACs.
             self.watch.ways = Some(Ways::UNSAID);
             self.liveness.set_ways(Ways::UNSAID);
             return;
         }
-        // A process that begins has its table, and with it the first LACs, from one moment to the next.
+        // Resample at every poll while there are no LACs, because a starting process may get its table at any
+        // moment.
         if is_sample_due(&self.watch.sample, self.watch.looks) {
             let keep = !self.watch.lacs.way().is_sure();
             let rows = self
@@ -103,17 +105,19 @@ impl Process {
         self.liveness.set_ways(ways);
     }
 
-    /// For how long it had no LACs to look for after it began; `None`: it has none yet.
+    /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
+    /// none.
     pub fn blind_for(&self) -> Option<Duration> {
         self.watch.blind
     }
 
-    /// What the routers are told: `None` until it has caught up.
+    /// Returns the preference of the node's route announcement. `None` if it announces nothing, for example
+    /// until it has caught up.
     pub fn standing(&self) -> Option<Standing> {
         if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
             return None;
         }
-        // Nobody can do more than all.
+        // With full reachability, no other node can be better.
         let is_whole = self.watch.ways.is_some_and(|ways| ways.now() == Extent::Whole);
         let facts = Facts {
             is_lonely: self.lonely,

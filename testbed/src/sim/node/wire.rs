@@ -1,4 +1,4 @@
-//! What one node says to another.
+//! Messages between simulated nodes.
 
 use holdfast::peers::{Passed, Relay};
 
@@ -9,15 +9,15 @@ pub enum Wire {
     Passed(Passed),
     Order(Vec<u8>),
     Probe(Vec<u8>),
-    /// The same on the stream.
+    /// The copy of a heartbeat that is sent on the stream.
     StreamProbe(Vec<u8>),
-    /// The stream is alive, and has nothing else to say.
+    /// A keepalive on an otherwise idle stream.
     Beat,
-    /// What the sender has forwarded itself.
+    /// Counters of the traffic that the sender has forwarded.
     Counters(Vec<u8>),
     /// A message of the exchange of counters.
     Tallies(Vec<u8>),
-    /// The stream from the receiver is new.
+    /// Notifies the receiver that its stream to the sender has reconnected.
     Connected,
 }
 
@@ -27,7 +27,7 @@ impl Wire {
         !matches!(self, Self::Probe(_) | Self::Passed(_))
     }
 
-    /// For the digest of all that was sent.
+    /// Returns the bytes that go into the network's digest.
     pub fn octets(&self) -> &[u8] {
         match self {
             Self::Raft(octets)

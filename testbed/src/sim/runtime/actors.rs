@@ -1,4 +1,4 @@
-//! Stands in for actix on one shard: mailboxes, delayed mail and supervision.
+//! Simulates actix for one shard: mailboxes, delayed messages and supervision.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,7 +23,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::Event;
 use super::packets::data_message;
 
-/// As in actix, an actor that was stopped lives until it has handled the mail that it has.
+/// A reference to an actor. As in actix, a stopped actor still handles the messages in its mailbox.
 #[derive(Clone, Debug)]
 enum Actor {
     Tunnel(TunnelId, Rc<RefCell<TunnelEngine>>),
@@ -47,14 +47,15 @@ pub(super) struct Shard {
     /// Set once the table has restored the shard's tunnels.
     runs: Arc<AtomicBool>,
     has_started: bool,
-    /// The actor that was given each life of a tunnel. The time of creation tells tunnels with one ID apart.
+    /// The actor of each tunnel generation. The creation time in the key distinguishes tunnels that reuse an
+    /// ID.
     lives: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     pub(super) packets: VecDeque<Inbound>,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
     pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
     mail: VecDeque<(Actor, Mail)>,
-    /// By time, and then in the order of scheduling.
+    /// Delayed messages, sorted by due time and then by scheduling order.
     later: BTreeMap<(Duration, u64), (Actor, Mail)>,
     scheduled: u64,
     entropy: Entropy,
@@ -116,7 +117,7 @@ impl Shard {
         later.into_iter().chain(self.context.poll_timeout()).min()
     }
 
-    /// In the daemon too, the shard's actor empties its inbox before the other actors run.
+    /// Handles one input. As in the daemon, the shard's actor empties its inbox before the other actors run.
     pub(super) fn step(&mut self, events: &mut Vec<Event>) -> bool {
         if !self.runs.load(Relaxed) {
             return false;

@@ -43,10 +43,10 @@ use tokio::sync::oneshot;
 use self::actors::Shard;
 use self::packets::Packets;
 
-/// How long a process waits for the verdict on its Take before it proposes another.
+/// How long a process waits for the result of its `Take` before it proposes another.
 const TAKE_PATIENCE: Duration = Duration::from_millis(500);
 
-/// What leaves the node, and what an observer may want to check.
+/// A packet that the node sends, or an internal event that tests check.
 pub enum Event {
     /// A control message. `tunnel` is `None` for the refusal of an SCCRQ.
     Control {
@@ -68,7 +68,7 @@ pub enum Event {
         to: SocketAddr,
         frame: Vec<u8>,
         message: Vec<u8>,
-        /// If the session's own state machine has sent the frame: the row as that knows it.
+        /// The state machine's copy of the row, if the session's own state machine sent the frame.
         known: Option<Arc<SessionRow>>,
     },
     AskRadius(SessionIds, Box<Ask>, Taker),
@@ -95,7 +95,7 @@ impl std::fmt::Debug for Event {
     }
 }
 
-/// What a process starts with.
+/// Parameters for [`Runtime::new`].
 #[derive(Debug)]
 pub struct Start {
     pub node: NodeId,
@@ -122,7 +122,7 @@ impl Clock for VirtualClock {
     }
 }
 
-/// A Take that waits for its verdict.
+/// A proposed `Take` whose result is pending.
 #[derive(Debug)]
 struct Taking {
     until: Duration,
@@ -130,7 +130,7 @@ struct Taking {
     verdict: oneshot::Receiver<Verdict>,
 }
 
-/// See the module.
+/// The engines of one daemon process, driven on a single thread in virtual time.
 #[derive(Debug)]
 pub struct Runtime {
     pub shared: Arc<SharedState>,
@@ -145,7 +145,7 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// A process that has read its table, and owns nothing before [`Self::take_groups`].
+    /// Creates the runtime from the replica's table. It owns no groups before [`Self::take_groups`].
     pub fn new(start: Start) -> Self {
         let Start { config, replica, .. } = start;
         let (table, requests) = handle::channel(start.node, start.metrics.clone());
@@ -182,7 +182,7 @@ impl Runtime {
         }
     }
 
-    /// To be called before each input.
+    /// Sets the virtual clocks. Call before each input.
     pub fn set_time(&self, since_boot: Duration, unix: Duration) {
         self.clock.0[0].store(since_boot.as_nanos() as u64, Relaxed);
         self.clock.0[1].store(unix.as_nanos() as u64, Relaxed);
@@ -246,7 +246,7 @@ impl Runtime {
         self.requests.poll_request()
     }
 
-    /// A datagram from a LAC or from another LNS.
+    /// Processes a datagram from a LAC or from another LNS.
     pub fn handle_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
         if let Some(packet) = self
             .packets
@@ -256,32 +256,32 @@ impl Runtime {
         }
     }
 
-    /// A packet of an anchored session from another node.
+    /// Processes an anchored session's packet that another node has forwarded.
     pub fn handle_passed(&mut self, passed: Passed) {
         if let Some(packet) = self.packets.take_passed(&self.shared, passed, &mut self.events) {
             self.handle_packet(packet);
         }
     }
 
-    /// A packet for the control side.
+    /// Queues a packet for the control plane of its shard.
     pub fn handle_packet(&mut self, packet: Inbound) {
         let shard = relayed::tunnel_of(&packet).map_or(0, |tunnel| tunnel.shard(self.shards.len()));
         self.shards[shard].packets.push_back(packet);
     }
 
-    /// The shards' periodic turn, and the delayed mail that is due.
+    /// Runs the shards' periodic work, and queues the delayed messages that are due.
     pub fn handle_timeout(&mut self) {
         for shard in &mut self.shards {
             shard.handle_timeout(&mut self.events);
         }
     }
 
-    /// No tunnel or session needs [`Self::handle_timeout`] before this.
+    /// Returns the earliest time at which a tunnel or session needs [`Self::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.shards.iter().filter_map(Shard::poll_timeout).min()
     }
 
-    /// Has one engine handle one input. Returns `false` if none waits.
+    /// Delivers one input to one engine. Returns `false` if no input is queued.
     pub fn step(&mut self) -> bool {
         self.shards.iter_mut().any(|shard| shard.step(&mut self.events))
     }

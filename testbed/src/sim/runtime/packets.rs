@@ -1,4 +1,4 @@
-//! Stands in for the packet threads: the daemon's forwarding table and classifier, without sockets.
+//! Simulates the packet threads with the daemon's forwarding table and classifier, without sockets.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -74,7 +74,8 @@ impl Packets {
         tunnel.is_none_or(|tunnel| table.ipsec().egress(tunnel, Payload::Data).is_some())
     }
 
-    /// Answers an LCP echo or switches a frame. Returns what is for the control side.
+    /// Classifies a datagram, and handles LCP echoes and switched frames directly. Returns the packet if it
+    /// is for the control plane.
     pub(super) fn classify(
         &self,
         shared: &SharedState,
@@ -145,7 +146,8 @@ impl Packets {
         }
     }
 
-    /// An MPPE frame that another node has passed here. Returns what is for the control side.
+    /// Processes an MPPE frame that another node has forwarded. Returns any resulting input for the control
+    /// plane.
     pub(super) fn take_passed(
         &self,
         shared: &SharedState,
@@ -185,8 +187,8 @@ fn pass(shared: &SharedState, table: &ForwardingTable, session: u32, frame: &[u8
     }
 }
 
-/// Only subscribers with MPPE send IP packets. The core answers each with a burst, of which the last packet travels. Unlike
-/// a packet thread, this does not queue packets that have no key.
+/// Answers a ping by encrypting a burst of packets and sending only the last. Only subscribers with MPPE send
+/// IP packets. Unlike a packet thread, this does not queue packets that have no key.
 fn answer_ping(
     shared: &SharedState,
     table: &mut ForwardingTable,

@@ -1,11 +1,11 @@
-//! Nodes, LACs with subscribers and the router between them, on virtual time.
+//! The simulation's event loop: nodes, LACs with subscribers, and the router between them, in virtual time.
 //!
 //! ```text
 //!  Lac (Connection, Clients) <──> router (ECMP) <──> Machine (Process over SimulatedDisk) <──> other machines
 //! ```
 //!
-//! Everything that happens is an entry of the agenda; a step handles one of them. What the parts tell of it are facts, on which
-//! the invariants are checked after each step.
+//! Each step handles one entry of the event queue. The components report facts, which the invariant checkers
+//! examine after each step.
 
 mod operator;
 mod outages;
@@ -40,14 +40,14 @@ pub use operator::{Order, Request};
 pub use sickness::{Cycle, Sickness};
 
 const TICK: Duration = Duration::from_millis(10);
-/// How long the router goes on sending to a process that is dead (BFD).
+/// How long the router keeps sending to a dead process (BFD).
 const WITHDRAWN_DEAD: Duration = Duration::from_millis(40);
-/// The same for one that is stopped, whose parent has to notice first.
+/// How long the router keeps sending to a paused process, whose parent process must first detect the hang.
 const WITHDRAWN_STOPPED: Duration = Duration::from_millis(350);
-/// The cluster is given so long to come up for the first time.
+/// Time at which the LACs start dialling. It allows for the cluster's first startup.
 const FIRST_LACS: Duration = Duration::from_secs(3);
 
-/// The network knows other LNSs as LACs with numbers from here on.
+/// In the simulated network, remote LNSs are LACs with indexes from this value up.
 const FAR: usize = 1_000;
 
 #[derive(Debug)]
@@ -77,45 +77,45 @@ enum Happening {
         octets: Vec<u8>,
     },
     FarTimer(usize),
-    /// The operator looks how far an order is.
+    /// The operator checks the progress of a membership change.
     Operator,
     /// A node that was removed is switched off.
     Retire(u64),
-    /// A process is killed and soon back.
+    /// A process is killed and restarts shortly afterwards.
     Kill(u64),
     Start(u64),
     Resume(u64),
     DiskRecovers(u64),
-    /// Everybody does something of their own will.
+    /// Every LAC sends LCP echoes and performs a random action.
     Bustle,
     /// The LACs begin to dial.
     Lacs,
-    /// While links are down: who is still served by them?
+    /// Periodic check, while links are down, of whether the failure still affects service.
     Links,
     Trouble,
     Sickness(sickness::Step),
     Outage(outages::Step),
-    /// An actor panics, or a RADIUS server sends an order.
+    /// An actor panics, or a CoA or Disconnect request arrives.
     Meddling(Dice),
 }
 
-/// See the module.
+/// The complete state of one simulation run.
 #[derive(Debug)]
 pub struct World {
     setup: Setup,
     config: Arc<Config>,
-    /// All nodes count here.
+    /// Metrics shared by all nodes.
     pub metrics: Arc<Metrics>,
     now: Duration,
     agenda: Agenda<Happening>,
     machines: BTreeMap<u64, Machine>,
-    /// Since when the router may notice that a machine is dead or stopped.
+    /// When each dead or paused machine stopped responding to the router.
     gone: BTreeMap<u64, Duration>,
     lacs: Vec<Lac>,
-    /// The earliest timer of each LAC that is on the agenda.
+    /// The earliest timer of each LAC in the event queue.
     lac_timers: Vec<Option<Duration>>,
-    /// Where the lines lead that the cluster dials itself, and behind them the LNS to which it passes sessions on; their timers on the
-    /// agenda.
+    /// The remote LNSs of the site-to-site tunnels, followed by the next LNS. `far_timers` has their earliest
+    /// queued timers.
     far: Vec<Far>,
     far_timers: Vec<Option<Duration>>,
     network: Network,
@@ -124,18 +124,18 @@ pub struct World {
     /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
     /// the sender, its process and the receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
-    /// When the datagram of the probe arrives whose copy on the stream is sent next.
+    /// Arrival time of the heartbeat datagram whose stream copy is sent next.
     sooner: Option<Duration>,
     dice: Dice,
     troubled: bool,
-    /// What the operator wants, the first of it under way.
+    /// Pending membership changes. The first is in progress.
     orders: VecDeque<Order>,
     orders_done: u64,
-    /// Times in which something was wrong, in order and without overlap.
+    /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
     facts: Vec<Fact>,
     steps: u64,
-    /// What went wrong on purpose, for a report.
+    /// Log of injected faults, for failure reports.
     pub trail: Vec<(Duration, String)>,
 }
 
@@ -198,7 +198,7 @@ impl World {
                 .at(first + 5 * FIRST_LACS, Happening::Outage(outages::Step::Draw)),
             false => world.agenda.at(first, Happening::Trouble),
         }
-        // Meddling ends with panics after the faults, which a run without faults must not get.
+        // The injection ends with panics after the fault phase, which a run without faults must not get.
         if world.setup.meddled && !world.setup.troubled.is_zero() {
             world
                 .agenda
@@ -261,26 +261,26 @@ impl World {
         self.machines.values().filter(holds).map(Machine::id).collect()
     }
 
-    /// The table that is furthest, of processes that run or are stopped.
+    /// Returns the table with the highest applied index among running and paused processes.
     pub fn furthest_table(&self) -> Option<&Table> {
         let processes = self.machines.values().filter_map(Machine::process);
         let tables = processes.map(|process| process.replica().table());
         tables.max_by_key(|table| table.applied())
     }
 
-    /// Whether nothing is wrong, nor has been a moment ago.
+    /// Returns whether no fault is active and the recovery time of the last one has passed.
     pub fn is_calm(&self) -> bool {
         self.disturbances.last().is_none_or(|(_, end)| *end <= self.now)
     }
 
-    /// The same of all the time between two moments.
+    /// Returns whether no fault affected the period from `begin` to `end`.
     pub fn was_calm(&self, begin: Duration, end: Duration) -> bool {
         self.disturbances
             .iter()
             .all(|(from, to)| *to <= begin || *from >= end)
     }
 
-    /// The longest time without a fault within a time that ends now.
+    /// Returns the longest fault-free period within the last `during`.
     pub fn longest_calm(&self, during: Duration) -> Duration {
         let begin = self.now.saturating_sub(during);
         let recent = self.disturbances.iter().rev().take_while(|(_, end)| *end > begin);
@@ -296,22 +296,22 @@ impl World {
         super::node::trunks::Cables::of(&self.setup)
     }
 
-    /// Whether RADIUS servers judge some of the subscribers.
+    /// Returns whether RADIUS authenticates some of the subscribers.
     pub fn has_radius(&self) -> bool {
         self.setup.radius
     }
 
-    /// Who serves the subscribers of this LAC, if that is another LNS.
+    /// Returns the next LNS, if this LAC's sessions are switched.
     pub fn next_lns(&self, lac: usize) -> Option<&Far> {
         self.far.last().filter(|_| self.setup.onward && lac == 0)
     }
 
-    /// Whether the network between LACs and nodes loses datagrams of itself.
+    /// Returns whether the network between LACs and nodes has random packet loss.
     pub fn is_lossy(&self) -> bool {
         self.setup.outside.loss > 0
     }
 
-    /// A LAC with subscribers that dials from now on.
+    /// Adds a LAC whose subscribers start dialling at once. Returns its index.
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();
         let dice = Dice::new(self.setup.seed, 0x2000 + number as u64);
@@ -326,7 +326,7 @@ impl World {
         number
     }
 
-    /// The trouble is over: everybody runs, every way is whole, nobody hangs up.
+    /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
     pub fn calm_down(&mut self) {
         self.troubled = false;
         self.network.heal();
@@ -344,7 +344,7 @@ impl World {
         self.note("calm");
     }
 
-    /// All LACs close their tunnels and stay away.
+    /// Makes all LACs close their tunnels permanently.
     pub fn dismiss_lacs(&mut self) {
         for lac in 0..self.lacs.len() {
             self.lacs[lac].leave(self.now);
@@ -353,7 +353,8 @@ impl World {
         self.note("the LACs leave");
     }
 
-    /// The next thing that happens before `end`; the facts of it. `None`: nothing does.
+    /// Handles the next event up to time `end` and returns its facts. Returns `None` if there is no such
+    /// event.
     pub fn step(&mut self, end: Duration) -> Option<Vec<Fact>> {
         let Some((at, happening)) = self.agenda.pop_until(end) else {
             self.now = end;
@@ -378,7 +379,8 @@ impl World {
             Happening::Departure { node, boot, to, wire } => {
                 let machine = &self.machines[&node];
                 if machine.process().is_some_and(|process| process.boot() == boot) {
-                    // A process that is stopped meanwhile had handed it to the kernel, as far as anyone can tell.
+                    // Send even if the process has been paused since: it could already have passed the
+                    // message to the kernel.
                     self.send_wire(node, to, wire);
                 }
             }
@@ -436,7 +438,7 @@ impl World {
                 self.dice = dice;
                 self.inflict(fault);
                 let every = self.setup.fault_every;
-                // Misfortunes seldom come singly.
+                // Faults often come in quick succession.
                 let next = match self.dice.happens(300) {
                     true => self.now + self.dice.millis(0, 200),
                     false => self.now + self.dice.between(every / 10, every * 2),
@@ -480,7 +482,8 @@ impl World {
                     let copies =
                         self.network
                             .send(self.now, Place::Node(node), Place::Lac(lac), &octets, false);
-                    // A PPP client takes a copy of a request for a renegotiation: here that would be the network's doing.
+                    // Do not duplicate PPP frames: the client would treat a duplicate request as a
+                    // renegotiation by the LNS.
                     let copies_max = if matches!(about, About::Call(_)) {
                         1
                     } else {
@@ -525,12 +528,12 @@ impl World {
         for after in copies {
             let (mut at, mut wire) = (self.now + after, wire.clone());
             if stream {
-                // One connection keeps the order.
+                // A stream delivers in order.
                 let (last, delivered) = self.streams.entry((from, boot, to)).or_default();
                 at = at.max(*last);
                 *last = at;
-                // The second copy of a probe only shows that the stream is alive, and half of all that is sent would be
-                // such copies.
+                // Skip most stream copies of heartbeats. They only show that the stream is alive, and would
+                // be half of all messages.
                 if sooner.is_some_and(|sooner| sooner <= at) {
                     if at < *delivered + BEAT {
                         continue;
@@ -584,7 +587,7 @@ impl World {
         }
         let to = Place::Lac(FAR + line);
         let copies = self.network.send(self.now, Place::Node(node), to, octets, false);
-        // As for a client of a LAC: a copy of a request would be a renegotiation.
+        // Do not duplicate PPP frames: a duplicate request would look like a renegotiation.
         let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.to_vec();
@@ -598,7 +601,7 @@ impl World {
         self.send_to_cluster(lac, from, octets);
     }
 
-    /// To whichever node the router takes for this flow.
+    /// Sends a datagram to the node that the router selects for this flow.
     fn send_to_cluster(&mut self, lac: usize, from: SocketAddr, octets: Vec<u8>) {
         let announcing = self.announcing();
         let Some(node) = self.outages.forced_route.or(self.network.route(lac, &announcing)) else {
@@ -611,7 +614,8 @@ impl World {
         let copies = self
             .network
             .send(self.now, Place::Lac(lac), Place::Node(node), &octets, false);
-        // A copy of a client's request after the link is open is a renegotiation for the LNS too.
+        // Do not duplicate PPP frames: the LNS would treat a duplicate request on an open link as a
+        // renegotiation.
         let copies_max = if control { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.clone();
@@ -621,14 +625,14 @@ impl World {
         }
     }
 
-    /// The nodes to which the LACs' router sends, some of which are not there any more.
+    /// Returns the next hops of the LACs' router, including failed nodes whose routes are not yet withdrawn.
     pub fn announcing(&self) -> Vec<u64> {
         let is_heard = |id| self.links.has_routes(self.now, id, Side::Lacs);
         let standing = |machine: &Machine| {
             let process = machine.process().filter(|_| is_heard(machine.id()));
             process.and_then(Process::standing)
         };
-        // A last resort is one while nobody is ready.
+        // Last-resort routes are used only while no node is ready.
         let best = self.machines.values().filter_map(standing).max();
         let announces = |(id, machine): (&u64, &Machine)| {
             let gone = self.gone.get(id).map(|since| self.now.saturating_sub(*since));
@@ -647,7 +651,7 @@ impl World {
         self.trail.push((self.now, what.to_owned()));
     }
 
-    /// The node that leads; of several that think so, the one of the latest term.
+    /// Returns the leader. If several nodes claim the leadership, returns the one with the highest term.
     pub fn leader(&self) -> Option<u64> {
         let leading = self.machines.values().filter_map(|machine| {
             let leadership = machine.running()?.replica().leadership();

@@ -1,4 +1,5 @@
-//! Somebody who has nodes added, removed, replaced and drained, and gives an order again until it is carried out.
+//! Simulates an operator who adds, removes, replaces and drains nodes, and retries membership changes until
+//! they succeed.
 
 use std::time::Duration;
 
@@ -8,10 +9,10 @@ use super::{Happening, World};
 use crate::sim::dice::Dice;
 use crate::sim::node::{Death, Machine, Process};
 
-/// Between two looks at how far an order is.
+/// Interval between progress checks of a membership change.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// An order that takes its time.
+/// A membership change, which takes several steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// A new machine becomes a member, with the next id.
@@ -20,7 +21,7 @@ pub enum Order {
     Remove(u64),
 }
 
-/// An order that is given once, to any node.
+/// An operator command that is sent once, to any node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
     Drain(u64),
@@ -30,14 +31,14 @@ pub enum Request {
 }
 
 impl World {
-    /// The members as far as anybody knows.
+    /// Returns the membership according to the node with the highest applied index.
     pub fn members(&self) -> Members {
         let processes = self.machines.values().filter_map(Machine::process);
         let furthest = processes.max_by_key(|process| process.replica().table().applied());
         furthest.map_or_else(Members::default, |process| process.replica().members())
     }
 
-    /// Those of them that may be removed: all who vote but the witness.
+    /// Returns the members that may be removed: all voters except the witness.
     pub fn removable(&self) -> Vec<u64> {
         let voters = self.members().voters.into_iter();
         voters
@@ -58,7 +59,7 @@ impl World {
         self.setup.reconfigured
     }
 
-    /// Whether the orders that were given are carried out, and nobody waits to be taken out of service.
+    /// Returns whether no membership change is pending and no voter is retired.
     pub fn is_idle(&self) -> bool {
         self.orders.is_empty()
             && self.members().voters.iter().all(|id| {
@@ -73,7 +74,7 @@ impl World {
         self.machines.keys().max().map_or(1, |id| id + 1)
     }
 
-    /// Gives orders, one to be carried out after the other. New machines start at once.
+    /// Queues membership changes, which run one after another. New machines start at once.
     pub(super) fn give_orders(&mut self, orders: &[Order]) {
         for order in orders {
             if let Order::Add(node) = order {
@@ -88,7 +89,7 @@ impl World {
         self.orders.extend(orders);
     }
 
-    /// Takes the order that is due a step further.
+    /// Advances the current membership change by one step.
     pub(super) fn look_after_orders(&mut self) {
         let Some(order) = self.orders.front().copied() else {
             return;
@@ -113,7 +114,7 @@ impl World {
         }
     }
 
-    /// Asks a node for something.
+    /// Runs an operator command on a node.
     pub(super) fn request(&mut self, node: u64, request: Request) {
         if let Request::Drain(drained) = request
             && self.setup.reclaims
@@ -128,7 +129,8 @@ impl World {
         });
     }
 
-    /// This is no disturbance: the invariants expect that no other subscriber notices it.
+    /// Injects a panic, or a CoA or Disconnect request, on a random node. This is not recorded as a
+    /// disturbance, because other subscribers must be unaffected.
     pub(super) fn meddle(&mut self, mut dice: Dice) {
         let nodes: Vec<u64> = self.machines.keys().copied().collect();
         if !self.troubled {
@@ -149,7 +151,7 @@ impl World {
         self.agenda.at(next, Happening::Meddling(dice));
     }
 
-    /// A machine is switched off for good.
+    /// Switches a machine off permanently.
     pub(super) fn retire(&mut self, node: u64) {
         self.machines
             .get_mut(&node)

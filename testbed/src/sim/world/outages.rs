@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_secs(45);
 /// By this time of an outage, the survivors are riding through.
 const RIDING_FROM: Duration = Duration::from_secs(15);
 
-/// What an outage has on the agenda.
+/// A scheduled step of an outage.
 #[derive(Debug)]
 pub(super) enum Step {
     Draw,

@@ -1,4 +1,5 @@
-//! Nodes that are alive but slow, members that are far apart, and timers that change during partitions.
+//! Injects slowness: CPU throttling, stalled disks, high latency between members, and failure timeouts that
+//! change during partitions.
 
 use std::time::Duration;
 
@@ -8,16 +9,16 @@ use super::{Happening, World};
 use crate::sim::dice::Dice;
 use crate::sim::faults::{Fault, cut_off};
 
-/// Such a fault.
+/// A fault that slows nodes down or changes their timers.
 #[derive(Clone, Debug)]
 pub enum Sickness {
-    /// The processes are stopped and run in turns, as under a CPU quota.
+    /// The processes alternate between paused and running, as under a CPU quota.
     Throttled { nodes: Vec<u64>, cycle: Cycle },
-    /// A sync takes until the fault is over, on all nodes.
+    /// Disk syncs block on all nodes until the fault ends.
     StalledDisks,
-    /// All members are this far apart.
+    /// All members have this round-trip time to each other.
     FarApart { round_trip: Duration },
-    /// An operator reloads a node with another failure timeout, and back when the fault is over.
+    /// An operator reloads a node with another failure timeout, and reverts it when the fault ends.
     Timeout { node: u64, timeout: Duration },
 }
 
@@ -28,10 +29,10 @@ pub struct Cycle {
     pub running: Duration,
 }
 
-/// What a sickness has on the agenda.
+/// A scheduled step of a timing fault.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// The next sickness is drawn.
+    /// Chooses the next timing fault.
     Draw(Dice),
     Stop {
         node: u64,
@@ -44,7 +45,7 @@ pub(super) enum Step {
 }
 
 impl World {
-    /// Makes the cluster sick for a time.
+    /// Injects a timing fault for the duration `lasts`.
     pub fn sicken(&mut self, sickness: Sickness, lasts: Duration) {
         self.note(&format!("{sickness:?} for {lasts:?}"));
         let until = self.now + lasts;

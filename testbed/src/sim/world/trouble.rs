@@ -1,4 +1,4 @@
-//! What goes wrong, done to the world.
+//! Applies faults to the simulation: crashes, pauses, partitions, slow disks and clock jumps.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::sim::faults::Fault;
 use crate::sim::network::Place;
 use crate::sim::node::Death;
 
-/// What a fault may leave behind for a while: elections, takeovers, retransmissions.
+/// Time allowed after a fault for elections, failovers and retransmissions.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
 impl World {
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// Makes something go wrong. Long, since it has an arm for each kind of fault.
+    /// Injects a fault. The function is long because it has one arm per kind of fault.
     pub(super) fn inflict(&mut self, fault: Fault) {
         let now = self.now;
         self.note(&format!("{fault:?}"));
@@ -136,7 +136,7 @@ impl World {
             }
             Fault::Ordered { node, request } => {
                 self.request(node, request);
-                // In the middle of it everybody has something to say.
+                // Make all LACs send messages during the handover.
                 for _ in 0..3 {
                     let soon = self.dice.between(Duration::ZERO, Duration::from_millis(5));
                     self.agenda.at(now + soon, Happening::Bustle);

@@ -1,4 +1,5 @@
-//! The links to the routers: how they fail, what a node's kernel knows of it, and who could still do the whole work.
+//! Injects failures of router links, updates each node's routes, and computes the reachability that the
+//! invariants expect.
 
 use std::time::Duration;
 
@@ -10,15 +11,16 @@ use crate::sim::links::{Break, Gap, Lost, Side};
 use crate::sim::network::Place;
 use crate::sim::node::{Machine, Routes};
 
-/// After its links are whole a router has a node's routes again within this time; so neighbours come back so far apart.
+/// Maximum time for routes to return after a link recovers. Nodes on the same router may therefore recover
+/// this far apart.
 const SETTLED: Duration = Duration::from_secs(5);
-/// Between two looks at who can still do the whole work.
+/// Interval between checks of whether a link failure still affects service.
 const LOOK: Duration = Duration::from_millis(200);
-/// Who has had both ways for so long is counted on by the others.
+/// Other nodes rely on a node's routes once they have been present for this long.
 const SURE: Duration = Duration::from_secs(8);
-/// A process that begins without a way waits so long for it before it counts as lost.
+/// A process that starts without a route waits this long before it declares the route lost.
 const GRACE: Duration = Duration::from_secs(16);
-/// What begins so soon after a process does is to that process as if it had always been so.
+/// A process treats an outage that begins within this time of its start as if the route had never existed.
 const FIRST_LOOKS: Duration = Duration::from_secs(3);
 
 impl World {
@@ -35,8 +37,8 @@ impl World {
         self.agenda.at(self.now + LOOK, Happening::Links);
     }
 
-    /// Where somebody surely has a way to the LACs, the others give way to him, and LACs are served as if all links were whole. Else they may
-    /// give up.
+    /// Records a disturbance while link failures may cause LACs to time out. If some node has a stable route
+    /// to the LACs, the others hand their groups over to it, and the LACs must be served normally.
     pub(super) fn look_at_links(&mut self) {
         if self.links.whole_from() + SURE < self.now {
             return;
@@ -53,12 +55,12 @@ impl World {
         self.agenda.at(self.now + LOOK, Happening::Links);
     }
 
-    /// Whether a node runs and is none of those that own nothing.
+    /// Returns whether a node can own groups: it is running, not retired and not a witness.
     pub fn may_own(&self, machine: &Machine) -> bool {
         machine.running().is_some() && !machine.is_retired() && self.setup.witness != Some(machine.id())
     }
 
-    /// Shows a node the routes that it has now.
+    /// Updates a node's kernel routes from the current state of its links.
     pub(super) fn show_routes(&mut self, node: u64) {
         let has = |side| self.links.has_routes(self.now, node, side);
         let (lacs, core) = (has(Side::Lacs), has(Side::Core));
@@ -75,7 +77,7 @@ impl World {
         machine.set_routes(routes);
     }
 
-    /// Whether all links have had their routes for long.
+    /// Returns whether the routes of all links have been present for `SURE`.
     pub fn has_all_links(&self) -> bool {
         self.links.whole_from() + SURE < self.now
     }
@@ -85,20 +87,22 @@ impl World {
         gaps.into_iter().flatten()
     }
 
-    /// Since when a node has had both ways; `None` if it lacks one.
+    /// Returns since when a node has had routes to both the LACs and the core. `None` if one is missing.
     pub fn has_both_since(&self, node: u64) -> Option<Duration> {
         let ends = self.gaps(node).map(|gap| gap.until);
         Some(ends.max().unwrap_or_default()).filter(|end| *end <= self.now)
     }
 
-    /// Since when the process of a node has lacked a way and should know, perhaps only from some time to come on.
+    /// Returns the time from which a node's process should have detected a missing route. The time may be in
+    /// the future.
     pub fn lacks_since(&self, machine: &Machine) -> Option<Duration> {
         let known = [Side::Lacs, Side::Core].into_iter().filter_map(|side| {
             let gap = self.links.last_gap(self.now, machine.id(), side)?;
             let is_old = self.began_without(machine, side)?;
             match side {
                 _ if gap.is_over(self.now) => None,
-                // It cannot know that there is a core before another has found it, and waits from then on.
+                // The process expects a core route only after another node has reported one, and its grace
+                // period starts then.
                 Side::Core if is_old => None,
                 Side::Lacs if is_old => Some(self.sees_since(machine) + GRACE),
                 Side::Lacs | Side::Core => Some(gap.from),
@@ -107,7 +111,8 @@ impl World {
         known.min()
     }
 
-    /// Whether its process has never seen the way before the last trouble with it; `None` if there was none.
+    /// Returns whether the latest outage began before the process could see the route. `None` if there was no
+    /// outage.
     fn began_without(&self, machine: &Machine, side: Side) -> Option<bool> {
         let troubled = self
             .links
@@ -115,7 +120,8 @@ impl World {
         Some(troubled < machine.started() + FIRST_LOOKS)
     }
 
-    /// Since when a process has had LACs to look for, without a pause: a new member has none before it has the table.
+    /// Returns since when a process has been checking its routes to LACs without a pause. A new member has no
+    /// LAC addresses until it has the table.
     fn sees_since(&self, machine: &Machine) -> Duration {
         let awake = machine.steady_since().unwrap_or(self.now);
         let blind_for = machine.running().and_then(|process| process.blind_for());
@@ -124,17 +130,21 @@ impl World {
             .max(awake)
     }
 
-    /// From when on two nodes have run without a pause and heard each other by all protocols; `None` if one does not run.
+    /// Returns since when two nodes have run without a pause and been connected by both streams and
+    /// datagrams. `None` if one is not running.
     pub fn in_touch_since(&self, one: u64, other: u64) -> Option<Duration> {
         let steady = |node| self.machines.get(&node)?.steady_since();
         let network = self.network.whole_from(Place::Node(one), Place::Node(other));
         Some(network.max(steady(one)?).max(steady(other)?))
     }
 
-    /// How much of its work a node could do, as others may see it who heard of it up to `late` ago: at worst, where it is to lose something,
-    /// and at best, where it is to get something. A way that was missed for more than `missed` has to be back for `back`.
+    /// Returns the worst and the best reachability that other nodes may assume for `node`, if their
+    /// information is up to `late` old. The worst case applies when the node loses groups, and the best when
+    /// it gains groups. A route that was missing for more than `missed` is trusted only after it has been
+    /// back for `back`.
     pub fn extents(&self, node: u64, late: Duration, missed: Duration, back: Duration) -> (Extent, Extent) {
-        // What began and ended while it stood still, or had no LACs to look for, it has never seen.
+        // A process does not detect an outage that began and ended while it was paused or had no LAC
+        // addresses.
         let machine = self.machines.get(&node);
         let awake = machine.and_then(Machine::steady_since).unwrap_or(self.now);
         let seeing = machine.map_or(self.now, |machine| self.sees_since(machine));
@@ -150,7 +160,7 @@ impl World {
             let gone = gap.from + late < self.now && !gap.is_over(self.now);
             let is_old = machine.and_then(|machine| self.began_without(machine, side)) == Some(true);
             let missed_from = match side {
-                // Who has never known of a core does not miss it.
+                // A process that has never had a core route does not report it as lost.
                 Side::Core if is_old => gap.until,
                 Side::Lacs if is_old => awake + GRACE,
                 Side::Lacs | Side::Core => gap.from.max(awake),

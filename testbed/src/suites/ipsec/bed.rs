@@ -1,4 +1,4 @@
-//! Guests with strongSwan, Holdfast in such a guest, and the check of what went over the wire.
+//! Test fixture for IPsec: guests with strongSwan, Holdfast in a guest, and checks of the captured traffic.
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -286,7 +286,7 @@ impl Node {
         self.wait_ready()
     }
 
-    /// Runs a command of Holdfast's, whatever its exit status.
+    /// Runs a `holdfast` command and returns its output, ignoring the exit status.
     pub fn ask(&self, command: &str) -> Result<String> {
         let output = self.guest.run(&format!(
             "/share/holdfast {command} --config /share/holdfast.toml"

@@ -1,4 +1,4 @@
-//! Sessions last through rekeys of IKE and ESP. The node runs the generated configuration.
+//! Tests that sessions survive IKE and ESP rekeys. The node uses the generated strongSwan configuration.
 
 use holdfast_host::Result;
 use holdfast_lab::Lab;
@@ -108,7 +108,7 @@ pub fn through_rekeys(
     expect_that(refusals() == before, || "a rekey has failed".to_owned())
 }
 
-/// The node has scheduled an expiry but no rekey, and its SAs have the large replay window.
+/// Checks that the node has scheduled an expiry but no rekey, and that its SAs have the large replay window.
 pub fn expect_left_to_clients(node: &Node) -> Result<()> {
     let sas = node.guest.check("swanctl --list-sas; ip xfrm state")?;
     let found =
@@ -118,7 +118,7 @@ pub fn expect_left_to_clients(node: &Node) -> Result<()> {
     })
 }
 
-/// Both clients are behind one NAT.
+/// Connects two strongSwan clients behind one NAT, and has each rekey.
 fn strongswan_clients(
     lab: &Lab,
     image: &Image,
@@ -145,7 +145,7 @@ fn strongswan_clients(
     Ok(guests)
 }
 
-/// The SA of a client that does not rekey ends at `life_time`.
+/// Checks that the SA of a client that does not rekey expires at `life_time`.
 fn expires(node: &Node, guest: &Guest) -> Result<()> {
     guest.check("swanctl --terminate --ike l2tp")?;
     bed::load(

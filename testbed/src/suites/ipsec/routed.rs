@@ -1,5 +1,5 @@
-//! `ipsec = "routed"` on a standalone node, with a VTI at both ends. The node's default route leads to the same peer in
-//! clear text.
+//! Tests `ipsec = "routed"` on a standalone node, with a VTI at both ends. The node's default route leads to
+//! the same peer in clear text.
 
 use std::net::Ipv4Addr;
 
@@ -85,7 +85,7 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     let client = dial(carrier, "ada")?;
     node.expect_drop("clear_text")?;
     let connections = generate(node, own, gateway)?;
-    // The gateway never initiates, so the node must recover by itself.
+    // The gateway never initiates, so the node must re-establish the SA.
     let passive = ["start_action", "close_action", "dpd_action"]
         .iter()
         .fold(generate(node, gateway, own)?, |text, key| {

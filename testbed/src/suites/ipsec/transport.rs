@@ -1,4 +1,4 @@
-//! `ipsec = "required"` on a standalone node.
+//! Tests IPsec transport mode (`ipsec = "required"`) on a standalone node.
 
 use std::net::Ipv4Addr;
 
@@ -18,7 +18,7 @@ const PROFILE: &str = "[[lac]]\nname = 'remote'\nhost_name = '*'\nipsec = 'requi
 /// The router's address for the clients behind its NAT.
 const HOME_ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
-/// An SA of another service with the clients' NAT.
+/// SPI of an unrelated service's SA to the clients' NAT address.
 const FOREIGN_SPI: &str = "0x0000f00d";
 
 pub fn one_node(image: &Image) -> Result<()> {
@@ -43,7 +43,7 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     node.expect("status", "no IKE daemon listens")?;
     bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
 
-    // This client dials before it has IPsec, and gets in with a retransmission afterwards.
+    // This client dials before it has an SA, and connects with a later retransmission.
     let eve = dial(&guests[2], "eve")?;
     node.expect_drop("clear_text")?;
     node.expect("status", "tunnels    none")?;
@@ -88,8 +88,9 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     clients.iter().try_for_each(Client::expect_undisturbed)
 }
 
-/// The old SAs stay in the kernel. The second client gets the mark of the first, behind the same NAT, and the third gets a
-/// new mark beside its old SA. No client sends anything by itself.
+/// Crashes and restarts charon, which leaves the old SAs in the kernel. The second client then gets the mark
+/// of the first, behind the same NAT, and the third gets a new mark in addition to its old SA. No client
+/// sends unsolicited traffic.
 fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result<()>) -> Result<()> {
     node.guest.check(&format!(
         "ip xfrm state add src {LNS} dst {ROUTER} proto esp spi {FOREIGN_SPI} mode transport enc aes 0x{:032x} \
@@ -99,7 +100,8 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
     bed::crash_charon(&node.guest)?;
     bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
     ping_all()?;
-    // What a client with another L2TP port leaves. The kernel's timestamps are in seconds.
+    // Add a stale policy, as a client with another L2TP port would leave. The kernel's timestamps are in
+    // seconds.
     node.guest.check(&format!(
         "ip xfrm policy add src {LNS} dst {ROUTER} proto udp sport 1701 dport 52000 dir out mark 3 \
          tmpl proto esp mode transport && sleep 2"
@@ -116,7 +118,7 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
     )
 }
 
-/// The session outlives its SA, although the client sends nothing by itself.
+/// Checks that a session survives the loss of its SA, even if the client sends no unsolicited traffic.
 fn lose_association(lab: &Lab, node: &Node, client: &Client<'_>, address: Ipv4Addr) -> Result<()> {
     client.guest.check("swanctl --terminate --ike l2tp")?;
     node.expect("why ada", "has no IPsec SA")?;
@@ -128,7 +130,7 @@ fn lose_association(lab: &Lab, node: &Node, client: &Client<'_>, address: Ipv4Ad
     retry(|| ping(lab, address))
 }
 
-/// The kernel's SAs and policies are deleted behind Holdfast's back. The new charon hands out the same marks again, to other
+/// Kills charon and flushes the kernel's SAs and policies. The new charon assigns the same marks to different
 /// clients.
 fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
     bed::crash_charon(&node.guest)?;
@@ -152,7 +154,7 @@ fn start_nat(lab: &Lab) -> Result<()> {
     run(lab.lns.command("nft").arg(rules)).map(drop)
 }
 
-/// A guest behind the NAT.
+/// Boots a guest behind the NAT.
 pub fn home(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
     let mut guest = bed::boot(lab, image)?;
     let [a, b, c, _] = HOME_ROUTER.octets();

@@ -1,4 +1,4 @@
-//! A node that has nobody to take over.
+//! Keeper tests on a standalone node: restarts, upgrades, linger expiry and shutdown.
 
 use std::fs;
 use std::net::{SocketAddrV4, UdpSocket};
@@ -17,18 +17,18 @@ use super::stage::{Node, SLOW, Stage, bed, settings, wait_for};
 use super::stream::PORT;
 use crate::bench::path::bed::{CORE, POOL, SERVER};
 
-/// Longer than the lease of a fast path that is not to linger.
+/// Longer than the fast path's lease would be without linger.
 const ABSENCE: Duration = Duration::from_secs(2);
-/// At so many moments of its start a process is killed.
+/// Number of points during startup at which the process is killed.
 const MOMENTS: u32 = 6;
 const OTHER_POOL: &str = "172.20.0.0/24";
 
-/// `next` is the program to which it is upgraded.
+/// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
 pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
     let bed = bed()?;
     Stage::play(Node::new(&bed, program, settings())?, sessions, |stage| {
         let refusals = stage.node.refusals()?;
-        // Counted by the packet threads, and in no checkpoint yet.
+        // The packet threads count these packets, and no checkpoint includes them yet.
         wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
         stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(ABSENCE)))?;
         expect_that(!stage.stream.round_to(SLOW), || {
@@ -70,7 +70,7 @@ fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
 fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
     let first = node.keeper()?.ok_or_else(|| Error::unmet("there is no keeper"))?;
     kill(first, Signal::SIGKILL).map_err(Error::unmet)?;
-    // The TUN is the last thing that it is given.
+    // The TUN descriptor is the last one that the keeper receives.
     let has_tun = |pid| {
         let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
             .into_iter()
@@ -97,7 +97,7 @@ fn shrink(node: &mut Node<'_>) -> Result<()> {
     node.own.kill()?;
     node.configure("shards = 3", "shards = 1")?;
     node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
-    // As of a subscriber who has gone, and one of the operator's.
+    // Add a stale subscriber route and an operator's route.
     node.bed
         .server
         .ip("route add 172.21.0.0/24 dev holdfast0 proto 171")?;
@@ -115,7 +115,7 @@ fn expect_route(node: &Node<'_>, which: &str, is_there: bool) -> Result<()> {
     })
 }
 
-/// Nothing leaves the table by which BIRD is told what to announce.
+/// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
 pub fn announced(program: &Path) -> Result<()> {
     let bed = bed()?;
     let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
@@ -162,7 +162,7 @@ pub fn announced(program: &Path) -> Result<()> {
     )
 }
 
-/// Subscribers who keep sending to a router do not reach it while the node starts, nor while there is no process.
+/// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
 pub fn protected(program: &Path) -> Result<()> {
     let bed = bed()?;
     Stage::play(Node::new(&bed, program, settings())?, 1000, |stage| {
@@ -183,7 +183,8 @@ pub fn protected(program: &Path) -> Result<()> {
     })
 }
 
-/// Nothing is left of it, and what was forwarded without it is accounted for all the same.
+/// Checks that the keeper cleans up when the linger time expires, and that traffic forwarded without the
+/// daemon is still counted.
 pub fn runs_out(program: &Path) -> Result<()> {
     let (bed, tun_lines) = (bed()?, "linger = 2\n".to_owned());
     Stage::play(
@@ -206,7 +207,7 @@ pub fn runs_out(program: &Path) -> Result<()> {
     )
 }
 
-/// By the operator, and by a configuration that does not fit what is kept.
+/// Checks that operator commands and incompatible configuration changes release the keeper's resources.
 pub fn ended(program: &Path) -> Result<()> {
     let bed = bed()?;
     Stage::play(Node::new(&bed, program, settings())?, FEW, |stage| {

@@ -1,4 +1,4 @@
-//! What FreeRADIUS hears of packets that were forwarded while there was no process.
+//! Tests that FreeRADIUS accounting includes the packets forwarded while the daemon was down.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -19,7 +19,7 @@ const COUNTERS: [&str; 4] = [
     "Acct-Output-Octets",
 ];
 
-/// After a kill and a restart under load each Stop has just what has arrived.
+/// Checks that each Stop matches the delivered traffic exactly, after a kill and a restart under load.
 pub fn exact(program: &Path) -> Result<()> {
     let bed = bed()?;
     let users = format!("{USER} Cleartext-Password := \"{USER}\"\n");
@@ -53,7 +53,7 @@ pub fn exact(program: &Path) -> Result<()> {
     })
 }
 
-/// By the subscriber's address.
+/// Returns the Stop records by subscriber address.
 fn stops(radius: &FreeRadius) -> HashMap<String, Record> {
     let records = radius.accounting().into_iter();
     records

@@ -1,4 +1,5 @@
-//! Sessions that get other slots, and go from one path to the other and back, while their packets flow.
+//! Tests that no packet is lost while sessions change their XDP map slots or move between the fast and the
+//! slow path.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,7 +14,7 @@ use super::FEW;
 use super::stage::{Node, Stage, bed, settings};
 
 const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
-/// Subscribers who get new rates, each of which is far beyond what they send.
+/// Number of subscribers that get new rate limits. The limits are far above their traffic.
 const CHANGED: usize = 10;
 const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
 

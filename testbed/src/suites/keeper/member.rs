@@ -1,4 +1,5 @@
-//! A member of a cluster of two. LACs know the first alone, so all their packets are stragglers when it is dead.
+//! Keeper tests on a two-node cluster. The LACs send only to the first node, so their packets keep arriving
+//! there when it is down.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,7 +47,7 @@ pub fn stragglers(program: &Path) -> Result<()> {
     )
 }
 
-/// It has no lease any more, so nothing outlives it.
+/// Checks that a removed member, which has no lease, leaves no fast path behind when it is killed.
 pub fn removed(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;
     let bed = bed()?;

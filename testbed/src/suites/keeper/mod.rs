@@ -1,4 +1,5 @@
-//! Forwarding without a daemon, judged by numbered packets and by each session's counters.
+//! Tests that the fast path keeps forwarding while the daemon is down, using numbered packets and per-session
+//! counters.
 
 mod alone;
 mod bills;
@@ -14,7 +15,7 @@ use holdfast_lab::node_program;
 
 use super::{Context, Outcome};
 
-/// Sessions where their number does not matter.
+/// Number of sessions in tests where scale does not matter.
 const FEW: u32 = 100;
 
 pub fn run(context: &Context) -> Outcome {

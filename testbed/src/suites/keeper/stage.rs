@@ -1,4 +1,5 @@
-//! A node between LACs and a core, whose fast path has found its cards and its keeper.
+//! Test fixture for the keeper: a node between LACs and a core, with its fast path attached and its keeper
+//! running.
 
 use std::collections::HashMap;
 use std::fs;
@@ -18,14 +19,14 @@ use super::stream::{PORT, Stream};
 use crate::bench::path::bed::{Bed, CORE, LACS, SERVER};
 use crate::bench::path::sessions::{Layout, Sessions};
 
-/// Near a router's address, so that the fast path leaves packets for it to the daemon.
+/// A destination near a router's address, so that the fast path passes its packets to the daemon.
 pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
-/// Of each interface, as network cards have several.
+/// Queues per interface. Real NICs have several too.
 const QUEUES: u8 = 4;
-/// Less than a lease, so that what is to end one is not mistaken for its running out.
+/// Shorter than the fast path's lease, so that an expiry cannot pass a test that expects an explicit release.
 const PATIENCE: Duration = Duration::from_secs(45);
 
-/// A process in the server's namespace, and what can be seen of it.
+/// Controls and inspects a daemon in the server namespace.
 #[derive(Debug)]
 pub struct Node<'a> {
     pub own: NodeUnderTest,
@@ -39,7 +40,7 @@ pub struct Stage<'a> {
     sessions: Sessions,
 }
 
-/// Its far ends poll, as network cards do.
+/// Builds the namespaces. GRO makes the veth peers use NAPI polling, as real NICs do.
 pub fn bed() -> Result<Bed> {
     let bed = Bed::build(QUEUES)?;
     for far in [&bed.lac, &bed.core] {
@@ -50,7 +51,7 @@ pub fn bed() -> Result<Bed> {
     Ok(bed)
 }
 
-/// Of the node that LACs dial.
+/// Returns the settings of the node that the LACs dial.
 pub fn settings() -> Settings {
     Settings {
         shards: 2,
@@ -84,7 +85,7 @@ impl<'a> Node<'a> {
         node.own.spawn().map(|()| node)
     }
 
-    /// Starts it, and waits until it could be killed again.
+    /// Starts the node and waits until the keeper holds its fast path.
     pub fn start(&mut self) -> Result<()> {
         self.own.spawn()?;
         self.wait_until_kept()
@@ -108,7 +109,7 @@ impl<'a> Node<'a> {
         fs::write(self.own.config_file(), text.replace(before, after)).map_err(failed)
     }
 
-    /// A command that is about this node.
+    /// Runs a `holdfast` command with this node's configuration.
     pub fn order(&self, words: &str) -> Result<String> {
         self.command(&format!("{words} --config {}", self.own.config_file().display()))
     }
@@ -131,7 +132,7 @@ impl<'a> Node<'a> {
             .map(Pid::from_raw))
     }
 
-    /// Until the host is as if the node had never been there.
+    /// Waits until the keeper, the XDP programs, the TUN interface and the sockets are gone.
     pub fn wait_until_gone(&self) -> Result<()> {
         wait_for("the end of keeper, programs, TUN and sockets", || {
             let links = self.bed.server.ip("link")?;
@@ -143,7 +144,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// How many "unreachable" its host has sent.
+    /// Returns the number of ICMP Destination Unreachable messages that the host has sent.
     pub fn refusals(&self) -> Result<String> {
         let counted = run(self
             .bed
@@ -154,7 +155,7 @@ impl<'a> Node<'a> {
         number.ok_or_else(|| Error::unmet(format!("nstat says {counted}")))
     }
 
-    /// Packets that this process has dropped for a reason.
+    /// Returns the number of packets that this process has dropped for `reason`.
     pub fn drops(&self, reason: &str) -> Result<u64> {
         let status = node_api::status(&self.own.socket()).map_err(Error::unmet)?;
         Ok(node_api::drops(&status, reason))
@@ -162,7 +163,7 @@ impl<'a> Node<'a> {
 }
 
 impl<'a> Stage<'a> {
-    /// Has so many subscribers dial in, and plays a scenario. An error has the node's last words.
+    /// Connects `count` subscribers and runs `scenario`. Errors include the end of the node's log.
     pub fn play(node: Node<'a>, count: u32, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let with_log = |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.own.daemon.tail()));
         let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
@@ -176,7 +177,7 @@ impl<'a> Stage<'a> {
         played.map_err(|error| with_log(&stage.node, error))
     }
 
-    /// By which the node's kernel gets to know its neighbours, too.
+    /// Waits until packets are forwarded. This also fills the kernel's neighbour table.
     pub fn wait_for_packets(&mut self) -> Result<()> {
         self.node.wait_until_kept()?;
         wait_for("packets to pass", || Ok(self.stream.round()))?;
@@ -184,7 +185,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Does something to the node while packets flow, of which each has to arrive once.
+    /// Runs `deed` on the node under traffic, and checks that every packet arrives exactly once.
     pub fn without_loss(
         &mut self,
         what: &str,
@@ -200,7 +201,7 @@ impl<'a> Stage<'a> {
         expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
     }
 
-    /// Does something to the node, and sends again and again meanwhile.
+    /// Runs `deed` on the node, and calls `send` repeatedly until it has finished.
     pub fn under_load(
         &mut self,
         send: impl Fn(&mut Stream),
@@ -216,7 +217,7 @@ impl<'a> Stage<'a> {
         })
     }
 
-    /// Until no packet arrives any more.
+    /// Waits until the node no longer forwards packets.
     pub fn wait_for_silence(&mut self, after: &str) -> Result<()> {
         wait_for(&format!("the end of forwarding after {after}"), || {
             self.stream.round();
@@ -224,7 +225,7 @@ impl<'a> Stage<'a> {
         })
     }
 
-    /// All sessions are there, and each has counted just what has arrived.
+    /// Checks that no session was lost, and that each session's counters match the delivered traffic exactly.
     pub fn expect_exact_accounts(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;

@@ -1,4 +1,4 @@
-//! Numbered packets, from subscribers to the core and the other way, and what has become of each.
+//! Sends numbered packets upstream and downstream, and detects loss, duplication and misdelivery.
 
 use std::net::{SocketAddrV4, UdpSocket};
 use std::thread::sleep;
@@ -13,11 +13,11 @@ use crate::bench::path::packet::{self, HEADERS};
 use crate::bench::path::sessions::{Sessions, Subscriber};
 use crate::bench::path::steering::PROBE_TOS;
 
-/// Subscribers who send and receive, at most.
+/// Maximum number of subscribers with traffic.
 const ACTIVE: usize = 4000;
-/// Packets each way that are sent before their arrival is awaited: less than a veth holds, so that a busy machine loses none.
+/// Packets per direction in one round. Fewer than a veth queue holds, so that a busy machine drops none.
 const ROUND: usize = 32;
-/// How long a round is waited for. What comes later is counted all the same.
+/// How long to wait for a round's packets. Late packets are still counted.
 const PATIENCE: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_millis(1);
 pub const PORT: u16 = 4000;
@@ -25,26 +25,26 @@ const BUFFER: usize = 16 << 20;
 const UP: usize = 0;
 const DOWN: usize = 1;
 
-/// See the module.
+/// Sends the test packets and tracks the arrival of each.
 #[derive(Debug)]
 pub struct Stream {
     pub subscribers: Vec<Subscriber>,
-    /// Of each of them, what has arrived: packets and octets from him, then to him.
+    /// Delivered traffic of each subscriber: upstream packets and bytes, then downstream packets and bytes.
     pub moved: Vec<[u64; 4]>,
     lacs: Vec<UdpSocket>,
     core: UdpSocket,
-    /// By number, whether it has arrived each way.
+    /// For each packet number, whether it has arrived upstream and downstream.
     arrived: Vec<[bool; 2]>,
     tally: Tally,
 }
 
-/// Packets, both ways together.
+/// Packet counts, summed over both directions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     pub sent: u64,
     pub arrived: u64,
     pub doubled: u64,
-    /// In another session than their own.
+    /// Packets delivered in the wrong session.
     pub astray: u64,
 }
 
@@ -63,7 +63,7 @@ impl Stream {
             .try_for_each(|socket| socket.set_nonblocking(true))?;
         setsockopt(&core, sockopt::RcvBufForce, &BUFFER)?;
         setsockopt(&core, sockopt::Ipv4Tos, &PROBE_TOS.into())?;
-        // From the first to the last, of whom a new process hears latest.
+        // Sample the whole range. Include the last subscriber, which a restarted process restores last.
         let all = sessions.some(LACS, usize::MAX);
         let subscribers: Vec<_> = all
             .iter()
@@ -81,12 +81,13 @@ impl Stream {
         })
     }
 
-    /// Sends some packets that the fast path takes; whether they have all arrived.
+    /// Sends one round of packets over the fast path. Returns whether all arrived.
     pub fn round(&mut self) -> bool {
         self.round_to(SocketAddrV4::new(PROBED, PORT))
     }
 
-    /// The same with subscribers' packets to any address of the core's host.
+    /// Sends one round with `host`, an address of the core, as the upstream destination. Returns whether all
+    /// packets arrived.
     pub fn round_to(&mut self, host: SocketAddrV4) -> bool {
         let first = self.arrived.len();
         (0..ROUND).for_each(|_| self.send(host));
@@ -102,20 +103,20 @@ impl Stream {
         }
     }
 
-    /// Sends as many and does not wait for them.
+    /// Sends one round without waiting for the packets.
     pub fn burst_to(&mut self, host: SocketAddrV4) {
         (0..ROUND).for_each(|_| self.send(host));
         sleep(PAUSE);
         self.receive();
     }
 
-    /// Since this was last asked.
+    /// Returns the counts since the previous call.
     pub fn tally(&mut self) -> Tally {
         self.receive();
         std::mem::take(&mut self.tally)
     }
 
-    /// One that the kernel refuses is missed at the other end.
+    /// Sends one packet in each direction. A send error shows up as a lost packet.
     fn send(&mut self, host: SocketAddrV4) {
         let number = self.arrived.len();
         let Subscriber { ids, address } = self.subscribers[number % self.subscribers.len()];

@@ -1,4 +1,4 @@
-//! Two namespaces on one link: `near` dials, and `far` answers.
+//! Topology of the L2TPv3 tests: two namespaces on one link. `near` dials, and `far` answers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub const LAC: &str = "host_name = \"*\"\nversions = [2, 3]\nsecret = \"the firs
 pub struct Bed {
     pub near: Namespace,
     pub far: Namespace,
-    /// Their addresses, in this order.
+    /// The addresses of `near` and `far`.
     pub ends: [IpAddr; 2],
     program: PathBuf,
 }
@@ -40,7 +40,7 @@ impl Bed {
         })
     }
 
-    /// Starts a node in `near` (0) or `far` (1). Its shards test the steering.
+    /// Starts a node in `near` (0) or `far` (1). It has three shards, to exercise packet steering.
     pub fn start(&self, end: usize, settings: Settings) -> Result<NodeUnderTest> {
         let namespace = [&self.near, &self.far][end];
         let settings = Settings {
@@ -79,7 +79,7 @@ pub fn printed(mut command: Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// `kill -9` and a new start.
+/// Kills the node with SIGKILL and starts it again.
 pub fn restart(node: &mut NodeUnderTest) -> Result<()> {
     node.daemon
         .kill()

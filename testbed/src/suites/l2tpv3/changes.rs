@@ -1,4 +1,5 @@
-//! One signalled Ethernet pseudowire under awkward conditions, while its configuration changes.
+//! Tests a signalled Ethernet pseudowire through configuration reloads, loss of the peer's state, and a small
+//! path MTU.
 
 use std::fs;
 use std::path::Path;

@@ -37,7 +37,7 @@ const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
     ("unknown", [50, 150], ["", "remote_end_id = 'another'"]),
 ];
 
-/// How many of them come up.
+/// The first `WORKING` entries of `WIRES` must come up.
 const WORKING: usize = 3;
 
 struct Lab {
@@ -144,7 +144,7 @@ impl Lab {
         self.remove_and_account()
     }
 
-    /// V-42
+    /// V-42: both ends report a trunk that loses its carrier.
     fn pull_the_trunk(&self) -> Result<()> {
         self.lan.ip("link set lan1 down")?;
         retry(|| {

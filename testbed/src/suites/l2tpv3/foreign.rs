@@ -1,4 +1,4 @@
-//! L2TPv3 as other people have read the RFC.
+//! Tests L2TPv3 interoperability with tshark and SoftEther.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,8 @@ use super::bed::{Bed, LAC, SECRET, printed};
 /// The message types of a whole call: SCCRQ, SCCRP, SCCCN, StopCCN, ICRQ, ICRP, ICCN, CDN and ACK.
 const TYPES: [&str; 9] = ["1", "2", "3", "4", "10", "11", "12", "14", "20"];
 
-/// It turns off everything that would contact other hosts. The file has one item on each line.
+/// SoftEther's configuration, with everything disabled that would contact other hosts. `|` stands for a line
+/// break.
 const SOFTETHER: &str = "declare root|{|declare DDnsClient|{|bool Disabled true|}|\
     declare IPsec|{|bool EtherIP_IPsec true|string IPsec_Secret vpn|string L2TP_DefaultHub DEFAULT|bool L2TP_IPsec false|bool L2TP_Raw true|}|\
     declare ServerConfiguration|{|bool DisableNatTraversal true|bool UseKeepConnect false|}|\

@@ -77,7 +77,8 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
     expect_host_hidden(&bed, &lan)
 }
 
-/// From `lan`, the kernel sends large frames with unfinished checksums, which Holdfast must cut.
+/// Sends data over TCP and compares it. From `lan`, the kernel sends oversized frames with offloaded
+/// checksums, which Holdfast must segment.
 fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<()> {
     let sent: Vec<u8> = (0..TRANSFER).map(|at| (at % 251) as u8).collect();
     let listener = to

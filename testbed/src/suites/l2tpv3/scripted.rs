@@ -1,4 +1,4 @@
-//! A LAC that sends single messages, against a node that is killed in between.
+//! Tests L2TPv3 state across restarts, with a scripted LAC that sends individual messages.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
@@ -60,7 +60,7 @@ impl Peer {
             .map(|length| buffer[..length].to_vec())
     }
 
-    /// What the LAC and its subscriber want to send.
+    /// Returns the pending datagrams of the LAC and its subscriber.
     fn due(&mut self) -> Vec<Vec<u8>> {
         let now = self.started.elapsed();
         self.lac.line.connection.handle_timeout(now);

@@ -1,4 +1,4 @@
-//! One node dials another with L2TPv3.
+//! Tests L2TPv3 site-to-site tunnels between two nodes.
 
 use std::fs;
 use std::path::Path;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-/// Something that a program may rely on.
+/// A property of the public API that a program may rely on.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fact {
     pub path: String,

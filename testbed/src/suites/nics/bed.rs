@@ -40,7 +40,7 @@ pub enum Wiring {
     Igb,
 }
 
-/// See the module.
+/// The router and the nodes of the link reset tests.
 #[derive(Debug)]
 pub struct Bed {
     pub members: Vec<Member>,

@@ -1,4 +1,4 @@
-//! One node of the [`Bed`](super::bed::Bed), and what can be observed of it.
+//! Controls and inspects one node of the [`Bed`](super::bed::Bed).
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::bed::Wiring;
 use crate::suites::keeper::wait_for;
 
-/// See the module.
+/// A node in its own network namespace.
 #[derive(Debug)]
 pub struct Member {
     pub id: u8,
@@ -58,7 +58,7 @@ impl Member {
         wait_for("the router", || self.namespace.enter(|| (1..=3).all(is_refused)))
     }
 
-    /// Runs a command of the command line for this node.
+    /// Runs a `holdfast` command with this node's configuration.
     pub fn order(&self, words: &str) -> Result<String> {
         let config = self.node.config_file();
         run(Command::new(&self.node.program)
@@ -76,7 +76,7 @@ impl Member {
         .map(drop)
     }
 
-    /// The default while the node does not answer.
+    /// Returns the fast path status, or the default value if the node does not respond.
     pub fn fast_path(&self) -> FastPathStatus {
         let status = node_api::status(&self.node.socket()).ok();
         status.and_then(|status| status.fast_path).unwrap_or_default()
@@ -106,7 +106,8 @@ impl Member {
             .count())
     }
 
-    /// The number of link resets so far. On igb, the kernel counts them for each NIC. On veth, the log tells how many the node has risked.
+    /// Returns the number of link resets so far. On igb it is the kernel's count. On veth it is the number of
+    /// logged operations that would have reset a real link.
     pub fn resets(&self) -> Result<usize> {
         if self.wiring == Wiring::Veth {
             return Ok(self.log().matches("which resets its link").count());

@@ -1,7 +1,8 @@
-//! Link resets: the XDP program is attached when a node starts, stays attached, and is attached later only in turn.
+//! Tests that attaching the XDP program causes no avoidable link resets. The program is attached at startup
+//! and stays attached, and later attachments happen on one node at a time.
 //!
-//! The scenarios run on veth pairs, which the nodes are told to treat as NICs that reset. With `--long` they also run on emulated igb NICs,
-//! whose driver does reset the link, with LACP bonds and VLANs.
+//! The scenarios run on veth pairs, which the nodes are configured to treat as NICs that reset. With `--long`
+//! they also run on emulated igb NICs, whose driver does reset the link, with LACP bonds and VLANs.
 
 mod bed;
 mod member;

@@ -1,4 +1,4 @@
-//! What happens to the nodes, and how many link resets that may cost.
+//! Scenarios for the link reset tests, each with the number of resets that it may cause.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,7 +14,8 @@ use super::bed::{Bed, Wiring};
 use super::member::Member;
 use crate::suites::keeper::{wait_for, wait_within};
 
-/// Three turns, each of which the leader reserves for 15 seconds longer than it takes.
+/// Allows three nodes to attach one after another. The leader reserves each turn for 15 seconds longer than
+/// it takes.
 const TURNS_LIMIT: Duration = Duration::from_secs(240);
 
 type Step = fn(&mut Stage) -> Result<()>;
@@ -138,7 +139,7 @@ impl Stage {
         self.expect_pings()
     }
 
-    /// While the member is stopped, its NICs keep the program.
+    /// Restarts node 1, and checks that its NICs keep the XDP program while it is stopped.
     fn restart_first(&mut self) -> Result<()> {
         self.bed.route_to(2)?;
         let first = &mut self.bed.members[0];
@@ -154,7 +155,8 @@ impl Stage {
         self.bed.route_to(1)
     }
 
-    /// The default routes of some members move to `spare` at the same moment.
+    /// Moves the default routes of `count` members to `spare` at once, and checks that they attach the
+    /// program one at a time.
     fn attach_in_turn(&mut self, count: usize) -> Result<()> {
         self.bed.members[0].order("cluster rebalance")?;
         let members = &self.bed.members[..count];
@@ -210,7 +212,7 @@ impl Stage {
         })
     }
 
-    /// Ten more pings are answered, and no session has been lost.
+    /// Checks that ten more pings are answered and that no session has been lost.
     fn expect_pings(&mut self) -> Result<()> {
         let mut first = None;
         wait_for("answers to the subscriber's pings", || {

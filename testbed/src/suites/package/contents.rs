@@ -18,7 +18,7 @@ const UNITS: [&str; 3] = [
     "holdfast-watch.service",
 ];
 
-/// With the libraries that a minimal Debian lacks.
+/// systemd and those of its libraries that a minimal Debian lacks.
 const SYSTEMD: &[&str] = &[
     "systemd",
     "libsystemd-shared",

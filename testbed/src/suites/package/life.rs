@@ -1,4 +1,5 @@
-//! Installed, set up as the manual says, upgraded and rebooted under a real client, removed, purged.
+//! Tests the package's lifecycle: installation, setup as in the manual, upgrade and reboot with a real client
+//! online, rollback, removal and purge.
 
 use std::path::PathBuf;
 
@@ -64,7 +65,7 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     stays_online(&host, &client, "the finalization")
 }
 
-/// Whoever starts it too early is told what to do.
+/// Checks that a start without a configuration fails with a hint to run `holdfast init`.
 fn not_yet_configured(host: &Guest) -> Result<()> {
     let started = host.run("systemctl start holdfast")?;
     expect_that(started.status != 0, || {
@@ -76,7 +77,7 @@ fn not_yet_configured(host: &Guest) -> Result<()> {
     })
 }
 
-/// As the manual says; gives the configuration.
+/// Sets the node up as the manual describes, and returns its configuration file.
 fn set_up(host: &Guest) -> Result<String> {
     let script = "holdfast init /etc/holdfast/holdfast.toml && holdfast check && systemctl enable --now holdfast && systemctl reload holdfast && holdfast status";
     host.check(script).map_err(|error| with_log(host, &error))?;
@@ -99,7 +100,7 @@ fn set_up(host: &Guest) -> Result<String> {
     host.check("cat /etc/holdfast/holdfast.toml")
 }
 
-/// Who the configuration lets in.
+/// Returns client settings with the credentials from the generated configuration.
 fn subscriber(host: &Guest, configuration: &str) -> Result<Dialup> {
     let value = |key: &str| {
         let mut lines = configuration.lines();
@@ -114,7 +115,7 @@ fn subscriber(host: &Guest, configuration: &str) -> Result<Dialup> {
 
 fn upgrade(host: &Guest, client: &Client<'_>) -> Result<()> {
     install(host, NEXT)?;
-    // It restarts by itself, some time after apt has ended.
+    // The service restarts automatically, some time after apt has exited.
     is_new(host)?;
     stays_online(host, client, "the upgrade")
 }

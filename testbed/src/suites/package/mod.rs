@@ -1,4 +1,5 @@
-//! The Debian package: its contents, and with `--long` its life on a fresh Debian 12 with systemd.
+//! Tests the Debian package: its contents, and with `--long` its installation, upgrade and removal on a fresh
+//! Debian 12 with systemd.
 
 mod contents;
 mod life;
@@ -54,7 +55,7 @@ fn roll_back(node: &Path) -> Result<()> {
     ])
 }
 
-/// Side by side, since guests mostly wait.
+/// Runs the two upgrade tests in parallel, because their guests mostly wait.
 fn play(node: &Path, next: &Path) -> Result<Outcome> {
     let folder = cleanup::temporary_folder("holdfast-packages-");
     let folder = folder.map_err(|source| Error::io("a folder for packages", source))?;
@@ -81,12 +82,13 @@ fn install_first(host: &Guest, packages: &[PathBuf]) -> Result<()> {
 }
 
 fn install(host: &Guest, version: &str) -> Result<()> {
-    // Without lists, so all that it depends on has to be there; these words are its own.
+    // The guest has no apt package lists, so all dependencies must already be installed.
     let script = format!("DEBIAN_FRONTEND=noninteractive apt-get install -y /share/holdfast_{version}_*.deb");
     host.check(&script).map(drop)
 }
 
-/// Waits until the program runs that was installed last: the service restarts by itself, some time after apt has ended.
+/// Waits until the newly installed binary runs. The service restarts automatically, some time after apt has
+/// exited.
 fn is_new(host: &Guest) -> Result<()> {
     let look = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
     wait_for(host, "the new program to run", look)

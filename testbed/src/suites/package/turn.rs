@@ -1,4 +1,4 @@
-//! A member of a cluster that has to wait for its turn to restart.
+//! Tests that after a package upgrade, a cluster member postpones its restart while another member is down.
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -13,7 +13,8 @@ use holdfast_lab::image::Image;
 
 use super::{NEXT, install, install_first, is_new, wait_for, with_log};
 
-/// Three members on one host: the first as its service, the others beside it. systemd waits for 15 s where nobody asks for more.
+/// Sets up three members on one host: node 1 as the systemd service, and the others as plain processes.
+/// systemd's stop timeout is 15 s unless the daemon extends it.
 const CLUSTER: &str = r#"set -e
 cd /root
 holdfast cluster init c --member 1=127.0.0.1:1710 --member 2=127.0.0.2:1710 --member 3=127.0.0.3:1710 >/dev/null
@@ -38,7 +39,7 @@ const WAITS: &str = "systemctl show -P StatusText holdfast | grep 'waits for its
 const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [0-9]+ +[0-9]+ /) \
                          { found = substr($0, RSTART) + 0 > 0 } END { exit !found }'";
 
-/// The upgrade comes while another member is away.
+/// Upgrades node 1 while node 3 is down.
 pub fn waits(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = Debian::prepare(&image)?;
@@ -51,15 +52,17 @@ pub fn waits(packages: &[PathBuf]) -> Result<()> {
 
 fn form_cluster(host: &Guest) -> Result<()> {
     host.check(CLUSTER)?;
-    // Whoever starts one host after the other is not held up by the first.
+    // The first node's start must not block until the others run, because operators start hosts one after
+    // another.
     host.check("systemctl start holdfast")?;
     start(host, 2)?;
     start(host, 3)?;
-    // A member is alive to the others before it takes orders.
+    // Query each member, because a member appears alive to its peers before it accepts commands.
     let all_ready =
         "holdfast status && holdfast status --socket /root/2.sock && holdfast status --socket /root/3.sock";
     wait_for(host, "the cluster", all_ready)?;
-    // Those that were ready first may have all tunnels, and one that stops without any counts as drained.
+    // The members that were ready first may own all groups, and a node that stops without groups is
+    // considered drained.
     let shared_out = format!("holdfast cluster rebalance && {HAS_SHARE}");
     wait_for(host, "its first share of the tunnels", &shared_out)
 }

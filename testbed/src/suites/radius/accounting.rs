@@ -1,4 +1,4 @@
-//! What FreeRADIUS hears of sessions.
+//! Tests the RADIUS accounting records: Start, Interim-Update and Stop.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -34,9 +34,9 @@ pub(super) const TESTS: &[Test] = &[
 /// The shortest interim interval is a minute.
 const LIMIT: Duration = Duration::from_secs(120);
 const BEFORE_INTERIM: Duration = Duration::from_secs(4);
-/// An IP packet with a ping of the simulator's.
+/// Size of the IP packet of one simulator ping.
 const PING_OCTETS: u64 = 20 + 8 + 32;
-/// Longer than an election, so that a clock that stands still meanwhile shows.
+/// Longer than an election, so that the test detects a session clock that stops during the downtime.
 const DOWN: Duration = Duration::from_secs(6);
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -46,7 +46,7 @@ bob Cleartext-Password := "secret"
     Acct-Interim-Interval = 60
 "#;
 
-/// The records of this Acct-Status-Type, repetitions included.
+/// Returns the records with this Acct-Status-Type, including retransmissions.
 fn records(radius: &FreeRadius, status: &str) -> Vec<Record> {
     let mut records = radius.accounting();
     records.retain(|record| record["Acct-Status-Type"] == status);
@@ -70,13 +70,13 @@ fn number(record: &Record, name: &str) -> Result<u64> {
     value.ok_or_else(|| Error::unmet(format!("no {name} in {record:?}")))
 }
 
-/// Octets with their Gigawords.
+/// Returns the byte count of one direction, including Gigawords.
 fn octets_of(record: &Record, way: &str) -> Result<u64> {
     let low = number(record, &format!("Acct-{way}-Octets"))?;
     Ok(number(record, &format!("Acct-{way}-Gigawords"))? << 32 | low)
 }
 
-/// Pings until some are answered, and then until all are; how many that were.
+/// Sends at least 100 pings, waits for all replies, and returns the number of pings.
 fn ping(simulator: &mut Simulator) -> Result<u64> {
     let set = |simulator: &mut Simulator, interval_ms| {
         let command = Command::Ping {
@@ -111,7 +111,7 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
     gone.map(drop).map_err(Error::unmet)
 }
 
-/// A record tells how many pings went each way.
+/// Checks that the record counts exactly `pings` pings in each direction.
 fn expect_traffic(stage: &Stage, record: &Record, pings: u64) -> Result<()> {
     for way in ["Input", "Output"] {
         let (octets, packets) = (
@@ -125,7 +125,7 @@ fn expect_traffic(stage: &Stage, record: &Record, pings: u64) -> Result<()> {
     Ok(())
 }
 
-/// When the first one is due, after the session has opened.
+/// Returns the time from the start of a session to its first Interim-Update.
 fn first_interim(name: &str) -> Duration {
     let session = interim::Session {
         name,
@@ -152,7 +152,7 @@ fn octets(program: &Path) -> Result<()> {
     let start = until_heard(&stage, &radius, "Start")?;
     let began = Instant::now();
     let pings = ping(&mut bob)?;
-    // It falls due right after a restart, and says no less for that.
+    // Restart just before the Interim-Update is due. It must still report all traffic.
     let due = first_interim(&start["Acct-Session-Id"]).saturating_sub(BEFORE_INTERIM);
     std::thread::sleep(due.saturating_sub(began.elapsed()));
     stage.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
@@ -192,7 +192,8 @@ fn octets(program: &Path) -> Result<()> {
     stage.expect(kinds == [1, 1, 1], || radius.records())
 }
 
-/// Acct-Session-Time is the time between the two records, though for most of it no clock of Holdfast's ran.
+/// Checks that Acct-Session-Time equals the time from Start to Stop, although the daemon was down for most of
+/// it.
 fn down_for_a_while(program: &Path) -> Result<()> {
     let radius = Server::start(Box::new(|request: &Request| {
         let asked = Packet::parse(&request.octets).expect("it was verified").code();

@@ -1,4 +1,4 @@
-//! Orders of a RADIUS server, given by Debian's `radclient`.
+//! Tests CoA and Disconnect requests from Debian's `radclient` and from FreeRADIUS.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -24,12 +24,12 @@ pub(super) const TESTS: &[Test] = &[
     },
 ];
 
-/// What the log says that the site `originate-coa` is to have in `pre-proxy`.
+/// The `pre-proxy` setting that Holdfast's log recommends for FreeRADIUS's `originate-coa` site.
 const STAMPED: &str = "update proxy-request { Event-Timestamp := \"%l\" }";
 
 const USERS: &str = "ada Cleartext-Password := \"secret\"\n    Class = 0x676f6c64\n";
 
-/// How long accounting may take to hear of the end.
+/// Timeout for the Stop record to arrive.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn orders(program: &Path) -> Result<()> {
@@ -91,7 +91,8 @@ fn orders(program: &Path) -> Result<()> {
     )
 }
 
-/// What is missing in its configuration is said by the log line, and with that it works.
+/// Checks that the log names the setting that `originate-coa` lacks, and that requests succeed with that
+/// setting.
 fn originated(program: &Path) -> Result<()> {
     for lines in ["", STAMPED] {
         let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
@@ -102,7 +103,7 @@ fn originated(program: &Path) -> Result<()> {
         );
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
         let stage = Stage::open(program, &sections)?;
-        // The order may come before we look, so he need not be up any more.
+        // The request may already have arrived, so the session need not be up any more.
         let (_ada, session) = stage.dial("ada", "secret", Authentication::Pap)?;
         stage.expect(session.setup_ms.is_some(), || {
             format!("ada comes in: {session:?}")

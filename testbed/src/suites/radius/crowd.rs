@@ -1,4 +1,5 @@
-//! Everybody dials at once, and the server is slow: the real thing, a tenth of the size that the client's own tests have.
+//! Tests a login storm against a slow RADIUS server. It uses the real daemon, at a tenth of the scale of the
+//! RADIUS client's unit tests.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,11 +22,11 @@ pub(super) const TESTS: &[Test] = &[Test {
 
 const LINES: u32 = 4_000;
 const BETWEEN_ANSWERS: Duration = Duration::from_micros(3_333);
-/// So short that most lines have to dial again.
+/// A login timeout so short that most subscribers must redial.
 const PATIENCE: &str = "[aaa]\npatience = \"8s\"\n";
-/// No test asserts a time; this one ends should somebody never come in.
+/// Not a performance requirement. It only ends the test if a subscriber never connects.
 const LIMIT: Duration = Duration::from_secs(120);
-/// A router that was refused waits before it dials again.
+/// Delay before a rejected CPE redials.
 const REDIAL: Duration = Duration::from_millis(500);
 
 fn after_an_outage(program: &Path) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Against Debian's FreeRADIUS.
+//! Tests authentication and authorization against Debian's FreeRADIUS.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -64,7 +64,7 @@ nil Auth-Type := Reject
 
 const GOLD: &str = "[[pool]]\nname = \"gold\"\nprefixes = [\"100.65.0.0/24\"]\n";
 
-/// What the log says that a server's site is to have in `post-auth`.
+/// The `post-auth` setting that Holdfast's log recommends for the FreeRADIUS site.
 const SIGNED: &str = "update reply { Message-Authenticator := 0x00 }";
 
 fn open(program: &Path, more: &str) -> Result<(FreeRadius, Stage)> {
@@ -197,7 +197,8 @@ fn local_users(program: &Path) -> Result<()> {
     stage.expect_refused("ada", "Authentication failed")
 }
 
-/// What is missing in its configuration is said by the log line, and with that it works.
+/// Checks that the log names the setting that Debian's default FreeRADIUS configuration lacks, and that
+/// logins succeed with that setting.
 fn as_shipped(program: &Path) -> Result<()> {
     let radius = FreeRadius::start_as_shipped(USERS, "")?;
     let sections = |radius: &FreeRadius| {

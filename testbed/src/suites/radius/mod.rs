@@ -1,4 +1,4 @@
-//! Holdfast as a RADIUS client: against Debian's FreeRADIUS, and against a scripted server for what no good server does.
+//! Tests Holdfast's RADIUS client against Debian's FreeRADIUS, and against a scripted server that misbehaves.
 
 mod accounting;
 mod attributes;
@@ -21,7 +21,7 @@ use holdfast_host::{Error, Result};
 
 use super::{Context, Outcome};
 
-/// A test with the program that is tested.
+/// A named test, which takes the path of the `holdfast` binary.
 struct Test {
     name: &'static str,
     run: fn(&Path) -> Result<()>,

@@ -1,11 +1,12 @@
-//! A provider moves from l2tpns to Holdfast: both run behind the same LACs and ask one FreeRADIUS, and the LACs are moved one at a time.
+//! Tests a migration from l2tpns to Holdfast. Both serve the same LACs and use one FreeRADIUS, and the LACs
+//! move one at a time.
 //!
 //! ```text
 //!   namespace "access": LACs 10.73.0.11 and .12, FreeRADIUS 10.73.0.5
 //!        |  bridge  |
-//!   "old": l2tpns 10.73.0.1     "new": Holdfast 10.73.0.2, its configuration imported from that of l2tpns
+//!   "old": l2tpns 10.73.0.1     "new": Holdfast 10.73.0.2, with the imported l2tpns configuration
 //!        |  bridge  |
-//!   namespace "core": a server 203.0.113.9, which finds subscribers by the routes that the two LNSs have
+//!   namespace "core": a server 203.0.113.9, which reaches subscribers through the routes of the two LNSs
 //! ```
 
 use std::fs;
@@ -40,7 +41,7 @@ const RADIUS: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 5);
 const OLD: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 1);
 const NEW: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 2);
 const SERVER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
-/// In neither pool.
+/// A static subscriber address outside both pools.
 const FIXED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 77);
 const OLD_POOL: &str = "100.66.0.0/24";
 const NEW_POOL: &str = "100.67.0.0/24";
@@ -48,11 +49,11 @@ const LACS: [(&str, Ipv4Addr); 2] = [
     ("north", Ipv4Addr::new(10, 73, 0, 11)),
     ("south", Ipv4Addr::new(10, 73, 0, 12)),
 ];
-/// That dial in behind each LAC; there is one more.
+/// Subscribers that connect through each LAC. One more stays idle, to test a refused call.
 const LINES: u32 = 4;
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The first one of the north has a fixed address.
+/// Returns FreeRADIUS's users file. `north-0` has a static address.
 fn users() -> String {
     let names = LACS
         .iter()
@@ -90,7 +91,7 @@ fn moved(program: &Path) -> Result<()> {
         .map_err(blamed)
 }
 
-/// Each LNS accounts for the time in which it had the subscriber with the fixed address, and for no other.
+/// Checks that each LNS sent accounting records for exactly the sessions of `north-0` that it served.
 fn expect_accounted(radius: &FreeRadius) -> Result<()> {
     let told_by = |nas: Ipv4Addr| -> Vec<String> {
         let mut records = radius.accounting();
@@ -100,7 +101,7 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
         records.retain(|record| is(record, "User-Name", "north-0") && is(record, "NAS-IP-Address", &nas));
         let status = |record: Record| record["Acct-Status-Type"].clone();
         let mut told: Vec<String> = records.into_iter().map(status).collect();
-        // One that is sent again says nothing new.
+        // Ignore retransmitted records.
         told.dedup();
         told
     };
@@ -117,7 +118,7 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
     })
 }
 
-/// North to the new LNS, south too, and north back.
+/// Moves the LAC `north` to the new LNS, then `south`, and then `north` back.
 fn journey(site: &Site, new: &Holdfast) -> Result<()> {
     let mut north = site.dial(0, OLD, OLD_POOL)?;
     let mut south = site.dial(1, OLD, OLD_POOL)?;
@@ -153,7 +154,7 @@ fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
     })
 }
 
-/// One more line of the LAC dials, in the tunnel that is open.
+/// Places one more call in the LAC's open tunnel, and expects it to be refused.
 fn expect_refused(lac: &mut Simulator) -> Result<()> {
     lac.dial(1, None).map_err(Error::unmet)?;
     let settled = lac.wait_until("the end of one more call", LIMIT, |report| {
@@ -173,7 +174,7 @@ fn until_gone(lac: &mut Simulator) -> Result<()> {
     gone.map(drop).map_err(Error::unmet)
 }
 
-/// The namespaces; they go when it is dropped.
+/// The test's network namespaces, which are removed on drop.
 struct Site {
     access: Namespace,
     old: Namespace,
@@ -211,7 +212,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Has all lines of a LAC dial in at an LNS, and sees who has which address.
+    /// Connects a LAC's subscribers to an LNS, and checks their addresses.
     fn dial(&self, lac: usize, lns: Ipv4Addr, pool: &str) -> Result<Simulator> {
         let (name, address) = LACS[lac];
         let socket = self.access.enter(|| {
@@ -232,7 +233,8 @@ impl Site {
             ..Plan::default()
         };
         let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)?;
-        // l2tpns takes a second SCCRQ of one LAC for a repeat while its tunnel is not up.
+        // Start with one call: until the first tunnel is up, l2tpns treats a LAC's second SCCRQ as a
+        // retransmission.
         for (lines, all) in [(1, 1), (LINES - 1, LINES)] {
             lac.dial(lines, None).map_err(Error::unmet)?;
             let up = lac.wait_until("all lines of the LAC", LIMIT, |report| {
@@ -248,7 +250,7 @@ impl Site {
         Ok(lac)
     }
 
-    /// The LNS that has the subscriber with the fixed address has a route to him, and the other has none. The core follows it, as by BGP.
+    /// Checks that only `lns` has a route to the static address, and updates the core's routes as BGP would.
     fn route_as(&self, lns: &Namespace) -> Result<()> {
         let is_old = lns.name() == self.old.name();
         let (other, last) = if is_old { (&self.new, 1) } else { (&self.old, 2) };
@@ -265,7 +267,8 @@ impl Site {
         Ok(())
     }
 
-    /// A server in the core answers the subscribers, the one with the fixed address among them.
+    /// Checks that a server in the core answers the subscribers' pings, including those from the static
+    /// address.
     fn expect_reached(&self, lac: &mut Simulator, lns: &Namespace) -> Result<()> {
         self.route_as(lns)?;
         let ping = |interval_ms| Order::Ping {
@@ -287,7 +290,7 @@ impl Site {
         })
     }
 
-    /// Ends a LAC's sessions at l2tpns one by one, by the script of the manual.
+    /// Disconnects a LAC's sessions on l2tpns with the script from the manual.
     fn empty_old(&self, lac: usize, simulator: &mut Simulator) -> Result<()> {
         let (name, address) = LACS[lac];
         let script = of_manual("drop session")?.replace("lac=10.10.0.11", &format!("lac={address}"));
@@ -296,7 +299,7 @@ impl Site {
     }
 }
 
-/// The fragment of docs/migration.md that holds this.
+/// Returns the code block of docs/migration.md that contains `text`.
 fn of_manual(text: &str) -> Result<String> {
     let path = toolchain::workspace().join("docs/migration.md");
     let page = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
@@ -332,7 +335,8 @@ struct Holdfast {
 }
 
 impl Holdfast {
-    /// Starts it with the old one's configuration, but for what has to differ while both run.
+    /// Imports the l2tpns configuration, changes the addresses that must differ while both servers run, and
+    /// starts Holdfast.
     fn import(program: &Path, site: &Site, old: &L2tpns) -> Result<Self> {
         let io = |source| Error::io("the new configuration", source);
         let folder = cleanup::temporary_folder("holdfast-moving-").map_err(io)?;
@@ -364,7 +368,7 @@ impl Holdfast {
         })
     }
 
-    /// Takes no further calls of a LAC, by the profile of the manual.
+    /// Rejects further calls from a LAC, with the LAC profile from the manual.
     fn send_elsewhere(&self, lac: &str) -> Result<()> {
         let file = self.folder.path().join("holdfast.toml");
         let io = |source| Error::io(&file, source);
@@ -374,7 +378,7 @@ impl Holdfast {
         self.command(&["reload"]).map(drop)
     }
 
-    /// What a command says.
+    /// Runs a `holdfast` command and returns its output.
     fn command(&self, words: &[&str]) -> Result<String> {
         let socket = self.folder.path().join("holdfast.sock");
         run(Command::new(&self.program)

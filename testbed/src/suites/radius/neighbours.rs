@@ -1,5 +1,7 @@
-//! One subscriber never disturbs another, whatever a server answers for him: everybody dials at once on one tunnel, some are given what
-//! is another's, and of what the pools give some is in use as only the session table knows.
+//! Tests that one subscriber's address conflict does not affect other subscribers.
+//!
+//! All subscribers dial at once on one tunnel. RADIUS assigns conflicting addresses to some, and the pool
+//! hands out addresses that only the session table records as in use.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -22,11 +24,11 @@ pub(super) const TESTS: &[Test] = &[Test {
     run: neighbours,
 }];
 
-/// Online before the others dial.
+/// Number of subscribers that are online before the others dial.
 const FIRST: u32 = 8;
-/// Addresses of theirs that the pools take for free.
+/// Number of those subscribers' addresses that fault injection marks as free in the pool.
 const FORGOTTEN: usize = 4;
-/// More than a /27 has addresses.
+/// Total number of subscribers. It exceeds the size of the /27 pool.
 const ALL: u32 = 40;
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -70,7 +72,8 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
     judge(&stage, &simulator.sessions().map_err(Error::unmet)?)
 }
 
-/// Who is online negotiated LCP as often as the first ones, who were alone, and once more for each refusal of his own.
+/// Checks that there is at most one extra LCP negotiation per session that the table rejected, that
+/// subscribers with valid records are unaffected, and that the tunnel did not restart.
 fn judge(stage: &Stage, sessions: &[Session]) -> Result<()> {
     let refused = stage.counter("sessions_refused_total")?;
     stage.expect(refused > 0, || "the table had nothing to refuse".into())?;

@@ -1,4 +1,5 @@
-//! A router that has lost power dials while its earlier session still counts, and the server lets each user in once.
+//! Tests a CPE that redials after a power loss while its stale session still exists, with a RADIUS server
+//! that allows one session per user.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +21,7 @@ pub(super) const TESTS: &[Test] = &[Test {
 const START: u32 = 1;
 const STOP: u32 = 2;
 
-/// A server that counts: who has a Start without a Stop is not let in.
+/// Starts a server that rejects users with a Start record but no Stop.
 fn counting() -> Result<Server> {
     let mut online = BTreeSet::new();
     Server::start(Box::new(move |request: &Request| {
@@ -63,7 +64,7 @@ fn redial(program: &Path) -> Result<()> {
     stage.expect(stage.counter("redials_settled_total")? == 1, || {
         "it is counted".into()
     })?;
-    // On the same line, while the first router answers.
+    // A second login on the same line must fail while the first CPE still responds.
     let there = stage.dial("ada", "secret", Authentication::Pap)?.1;
     let reason = there.reason.clone().unwrap_or_default();
     stage.expect(reason.contains("already logged in"), || format!("{there:?}"))?;

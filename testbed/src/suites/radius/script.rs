@@ -1,4 +1,4 @@
-//! A RADIUS server that does what a test tells it.
+//! A mock RADIUS server whose replies each test scripts.
 
 use std::collections::HashMap;
 use std::io;
@@ -14,19 +14,19 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::RcvBufForce;
 
 pub(super) const SECRET: &str = "scripted";
-/// How soon the end is noticed.
+/// Read timeout, which bounds the time to stop the server.
 const TICK: Duration = Duration::from_millis(50);
-/// Octets: thousands of requests.
+/// In bytes. Enough for thousands of requests.
 const RECEIVE_BUFFER: usize = 8 << 20;
 
-/// What it answers to a request of a user.
+/// Computes the replies to a request.
 pub(super) type Script = Box<dyn FnMut(&Request) -> Vec<Reply> + Send>;
 
-/// A request as it came.
+/// A received request.
 pub(super) struct Request {
     pub(super) user: String,
     pub(super) octets: Vec<u8>,
-    /// How often these very octets came before.
+    /// Number of identical packets received before this one.
     pub(super) repeats: usize,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Server {
 }
 
 impl Request {
-    /// A reply that is signed as it should be.
+    /// Builds a correctly signed reply.
     pub(super) fn reply(&self, code: Code, write: impl FnOnce(&mut Builder)) -> Reply {
         self.signed(code, SECRET, |builder| {
             builder.message_authenticator();
@@ -53,7 +53,7 @@ impl Request {
         })
     }
 
-    /// A reply signed by this secret, without Message-Authenticator unless it is written.
+    /// Builds a reply signed with `secret`. It has a Message-Authenticator only if `write` adds one.
     pub(super) fn signed(&self, code: Code, secret: &str, write: impl FnOnce(&mut Builder)) -> Reply {
         let request = Packet::parse(&self.octets).expect("it was verified");
         let mut builder = Builder::new(code, request.id());
@@ -71,7 +71,8 @@ impl Reply {
         Self { after, ..self }
     }
 
-    /// Other octets in its place, signed anew so that nothing but them is wrong.
+    /// Builds a reply from raw attribute bytes, with a valid authenticator, so that only the attributes are
+    /// malformed.
     pub(super) fn with_attributes(request: &Request, code: Code, attributes: &[u8]) -> Self {
         use md5::{Digest, Md5};
         let asked = Packet::parse(&request.octets).expect("it was verified");
@@ -89,7 +90,7 @@ impl Reply {
 }
 
 impl Server {
-    /// Starts one on any port.
+    /// Starts a server on an unused port.
     pub(super) fn start(script: Script) -> Result<Self> {
         Self::start_on(0, script)
     }
@@ -98,7 +99,7 @@ impl Server {
         let io = |source| Error::io("scripted RADIUS server", source);
         let socket = UdpSocket::bind(("127.0.0.1", port)).map_err(io)?;
         socket.set_read_timeout(Some(TICK)).map_err(io)?;
-        // A server takes requests from its socket at once, however slow it is to answer them.
+        // Drop no requests: a real server reads its socket promptly, even if it is slow to reply.
         setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER).map_err(|error| io(error.into()))?;
         let port = socket.local_addr().map_err(io)?.port();
         let (stop, requests) = (Arc::new(AtomicBool::new(false)), Arc::default());
@@ -114,7 +115,7 @@ impl Server {
         })
     }
 
-    /// Every datagram that came.
+    /// Returns all valid requests received so far.
     pub(super) fn requests(&self) -> Vec<Vec<u8>> {
         self.requests
             .lock()

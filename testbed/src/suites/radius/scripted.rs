@@ -1,4 +1,4 @@
-//! Against a server that does what no good server does, and against servers that are away.
+//! Tests forged, malformed and slow RADIUS replies, and unreachable servers.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -63,7 +63,7 @@ pub(super) const TESTS: &[Test] = &[
     },
 ];
 
-/// Waits and patience short enough for a test.
+/// Server timers short enough for a test.
 const FAST: &str = "timeout = \"300ms\"\ntries = 2\ndead_time = \"2s\"\n";
 const IMPATIENT: &str = "[aaa]\npatience = \"3s\"\n";
 const UNAVAILABLE: &str = "Service temporarily unavailable";
@@ -254,7 +254,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
     stage.expect(alive, || "one is alive again".into())
 }
 
-/// A failure for now is none of the subscriber's.
+/// Checks that a server outage is reported as a temporary failure and not as a rejected login.
 fn nobody_answers(program: &Path) -> Result<()> {
     let nobody = unused_port().map_err(|error| Error::io("port", error))?;
     let stage = Stage::open(program, &one(nobody, IMPATIENT))?;
@@ -268,7 +268,8 @@ fn nobody_answers(program: &Path) -> Result<()> {
     })
 }
 
-/// While a server thinks, the subscriber repeats himself and the request is sent again; it stays one question.
+/// Checks that a slow server gets only copies of one Access-Request, although the subscriber repeats its
+/// login.
 fn slow(program: &Path) -> Result<()> {
     let script = Box::new(|request: &Request| match request.repeats {
         0 => vec![accept(request).after(Duration::from_secs(5))],
@@ -285,7 +286,8 @@ fn slow(program: &Path) -> Result<()> {
     })
 }
 
-/// The node dies while a server is being asked. The next one asks anew, and grants once.
+/// Kills the node while an Access-Request is pending. The new process must send a new request and accept the
+/// login once.
 fn killed_while_asking(program: &Path) -> Result<()> {
     let answers = Arc::new(AtomicBool::new(false));
     let script = {

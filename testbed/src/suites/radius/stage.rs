@@ -1,4 +1,4 @@
-//! A node that asks RADIUS servers, and simulated subscribers who dial it.
+//! Test fixture for RADIUS: a node that uses RADIUS servers, and simulated subscribers.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,15 +13,15 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 /// How long a call may take to come up or to fail.
 const LIMIT: Duration = Duration::from_secs(60);
-/// A line may be written a moment after the subscriber has heard what it tells.
+/// Timeout for a log line, which may be written after the subscriber has received the result.
 const LOG_LIMIT: Duration = Duration::from_secs(30);
 
-/// The node.
+/// A running node, with methods to dial it and to inspect it.
 pub(super) struct Stage {
     pub(super) node: NodeUnderTest,
 }
 
-/// A server as the node's configuration names it.
+/// Returns a `[[radius]]` section for a server on loopback.
 pub(super) fn server(auth_port: u16, acct_port: u16, secret: &str, more: &str) -> String {
     format!(
         "[[radius]]\naddress = \"127.0.0.1\"\nauth_port = {auth_port}\nacct_port = {acct_port}\nsecret = \"{secret}\"\n{more}\n"
@@ -34,12 +34,12 @@ impl Stage {
         Self::start(program, "100.64.0.0/24", sections, |_| {})
     }
 
-    /// The same with this pool.
+    /// Like [`Self::open`], with the given pool.
     pub(super) fn open_with_pool(program: &Path, pool: &'static str, sections: &str) -> Result<Self> {
         Self::start(program, pool, sections, |_| {})
     }
 
-    /// The same with this pool, and with faults at our order.
+    /// Like [`Self::open_with_pool`], with fault injection enabled.
     pub(super) fn open_for_faults(program: &Path, pool: &'static str, sections: &str) -> Result<Self> {
         Self::start(program, pool, sections, |daemon| {
             daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
@@ -64,7 +64,7 @@ impl Stage {
         Ok(Self { node })
     }
 
-    /// Subscribers `user` of one LAC, of whom nobody has dialled yet.
+    /// Starts a simulator with one LAC and `count` idle subscribers.
     pub(super) fn subscribers(
         &self,
         count: u32,
@@ -83,7 +83,7 @@ impl Stage {
         Simulator::start_thread(&plan).map_err(Error::unmet)
     }
 
-    /// Dials once; the session as it is once the call is up or has failed.
+    /// Places one call, and returns its status when it is up or has failed.
     pub(super) fn dial(
         &self,
         user: &str,
@@ -95,7 +95,7 @@ impl Stage {
         Ok((simulator, session))
     }
 
-    /// Dials with PAP and wants to come in.
+    /// Dials with PAP and expects the login to succeed.
     pub(super) fn expect_up(&self, user: &str) -> Result<(Simulator, Session)> {
         let (simulator, session) = self.dial(user, "secret", Authentication::Pap)?;
         self.expect(session.state == SessionState::Open, || {
@@ -104,7 +104,7 @@ impl Stage {
         Ok((simulator, session))
     }
 
-    /// Dials with PAP and wants to be refused with these words.
+    /// Dials with PAP and expects a rejection whose reason contains `words`.
     pub(super) fn expect_refused(&self, user: &str, words: &str) -> Result<()> {
         let (_, session) = self.dial(user, "secret", Authentication::Pap)?;
         let reason = session.reason.clone().unwrap_or_default();
@@ -126,7 +126,7 @@ impl Stage {
         node_api::status(&self.node.socket()).map_err(Error::unmet)
     }
 
-    /// A line of the node's log that holds all of these.
+    /// Waits for a line in the node's log that contains all `parts`.
     pub(super) fn expect_logged(&self, parts: &[&str]) -> Result<()> {
         let deadline = Instant::now() + LOG_LIMIT;
         let found = loop {
@@ -143,7 +143,7 @@ impl Stage {
         self.expect(found, || format!("a line of the log with {parts:?}"))
     }
 
-    /// Fails with the end of the node's log.
+    /// Fails unless `holds` is true. The error includes the end of the node's log.
     pub(super) fn expect(&self, holds: bool, what: impl FnOnce() -> String) -> Result<()> {
         expect_that(holds, || {
             format!("{}\nthe node's log:\n{}", what(), self.node.daemon.tail())
@@ -151,7 +151,7 @@ impl Stage {
     }
 }
 
-/// Dials the first idle subscriber; the session as it is once the call is up or has failed.
+/// Dials the first idle subscriber, and returns its status when the call is up or has failed.
 pub(super) fn dial(simulator: &mut Simulator) -> Result<Session> {
     let before = simulator.report().map_err(Error::unmet)?.sessions_asked;
     simulator.dial(1, None).map_err(Error::unmet)?;

@@ -1,5 +1,5 @@
-//! A provider's tariffs change: `radclient` sends a CoA-Request for each subscriber who is online. Each gets the rate that is his, and whoever
-//! is not meant notices nothing.
+//! Tests a bulk change of rate limits: `radclient` sends a CoA-Request for each of thousands of subscribers.
+//! Each must get its own rate, and other subscribers must be unaffected.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -25,29 +25,29 @@ pub(super) const TESTS: &[Test] = &[Test {
     run: |program| new_rates(program, 2_000),
 }];
 
-/// What takes minutes.
+/// Tests that take minutes.
 pub(super) const LONG_TESTS: &[Test] = &[Test {
     name: "new rates for 50,000 subscribers",
     run: |program| new_rates(program, 50_000),
 }];
 
 const TUNNELS: u32 = 100;
-/// A node takes 256 at once.
+/// A node handles up to 256 requests concurrently.
 const ORDERS_AT_ONCE: &str = "200";
-/// How long a node believes an order's Event-Timestamp.
+/// Maximum age of a request's Event-Timestamp that a node accepts.
 const BELIEVED: Duration = Duration::from_secs(300);
-/// How long everybody may take to come up.
+/// Timeout for all sessions to come up.
 const LIMIT: Duration = Duration::from_secs(300);
-/// bit/s from a subscriber.
+/// Upstream rate limit in bit/s.
 const RATE_UP: u64 = 64_000;
-/// What that lets through of pings with 60 octets: 134 a second, and 1,000 octets at once.
+/// `RATE_UP` allows 134 pings of 60 bytes per second, and a burst of 1,000 bytes.
 const PINGS_A_SECOND: u64 = 134;
 const PINGS_AT_ONCE: u64 = 18;
-/// Who pings does so this often, and one of those with a new rate for so long.
+/// Interval of the test pings. A rate-limited subscriber sends them for at least `PROBED`.
 const PING_INTERVAL_US: u64 = 1_000;
 const PINGS_LIMIT: Duration = Duration::from_secs(60);
 const PROBED: Duration = Duration::from_secs(3);
-/// Who dial meanwhile, one after the other.
+/// Maximum number of new subscribers that dial, one at a time, during the change.
 const NEWCOMERS: u32 = 10_000;
 
 fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
@@ -68,7 +68,7 @@ fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
     judge_traffic(&stage, &mut lines, &mut neighbour)
 }
 
-/// Has `radclient` give an order for each subscriber, read from one file. All are to be acknowledged.
+/// Has `radclient` send one CoA-Request per subscriber from a file, and checks that all are acknowledged.
 fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
     let file = stage.node.folder().join("orders");
     let orders = orders(&sessions(stage)?)?.join("\n\n");
@@ -99,7 +99,7 @@ fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
     })
 }
 
-/// Every session has its own rates by now, and no other one has any.
+/// Checks that each targeted session has its new rate limits, and that other sessions have none.
 fn judge_rates(stage: &Stage) -> Result<()> {
     let has_its_own = |session: &SessionInfo| {
         let rates = (session.rate_up_bits_per_second, session.rate_down_bits_per_second);
@@ -110,7 +110,8 @@ fn judge_rates(stage: &Stage) -> Result<()> {
     stage.expect(wrong.is_none(), || format!("not its rates: {wrong:?}"))
 }
 
-/// Nobody was lost, a subscriber gets through what his new rate allows, and the neighbour everything.
+/// Checks that no session was lost, that the new rate limit is enforced, and that an unrelated subscriber is
+/// not limited.
 fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
     let begun = Instant::now();
     ping(lines)?;
@@ -139,7 +140,7 @@ fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator
     Ok(())
 }
 
-/// Subscribers `line0`, `line1` and so on, all of them up.
+/// Connects the subscribers `line0`, `line1` and so on.
 fn everybody(stage: &Stage, subscribers: u32) -> Result<Simulator> {
     let plan = Plan {
         target: stage.node.daemon.address(),
@@ -163,13 +164,14 @@ fn sessions(stage: &Stage) -> Result<Vec<SessionInfo>> {
     node_api::sessions(&stage.node.socket()).map_err(Error::unmet)
 }
 
-/// bit/s to the subscriber `line%`, who alone has it; `None` for others.
+/// Returns the unique downstream rate of a `lineN` user in bit/s, or `None` for other users.
 fn rate_down(user: &str) -> Option<u64> {
     let number: u64 = user.strip_prefix("line")?.parse().ok()?;
     Some(1_000_000 + number * 1_000)
 }
 
-/// One for each `line%`, in the ways in which a provider's programs name a session.
+/// Builds a request for each `lineN` session. They identify the session alternately by User-Name and
+/// Acct-Session-Id, as ISP tools do.
 fn orders(sessions: &[SessionInfo]) -> Result<Vec<String>> {
     let of_session = |(at, session): (usize, &SessionInfo)| {
         let rate = rate_down(&session.user)?;
@@ -183,7 +185,7 @@ fn orders(sessions: &[SessionInfo]) -> Result<Vec<String>> {
     sessions.iter().enumerate().filter_map(of_session).collect()
 }
 
-/// Has the first subscriber ping without end.
+/// Starts continuous pings from the first subscriber.
 fn ping(simulator: &mut Simulator) -> Result<()> {
     let command = Command::Ping {
         interval_ms: 0,
@@ -194,7 +196,7 @@ fn ping(simulator: &mut Simulator) -> Result<()> {
     simulator.ask(&command).map(drop).map_err(Error::unmet)
 }
 
-/// New subscribers dial one after the other until the orders are given; how many there were.
+/// Places new calls one at a time until `radclient` has finished. Returns their number.
 fn call_meanwhile<T>(stage: &Stage, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
     let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", Authentication::Pap)?;
     let mut calls = 0;

@@ -1,4 +1,4 @@
-//! How the client proves who it is, and how tunnel ends prove it to each other.
+//! Tests PPP authentication and tunnel authentication with a real client.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ pub fn ms_chap_v2(image: &Image) -> Result<()> {
     authenticated_by(image, &["ms-chap-v2"], "<auth chap MS-v2>")
 }
 
-/// Dials where the server takes one method only, which pppd's log must name.
+/// Dials a server that allows only one method, and checks that pppd logs that method.
 fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(
@@ -87,7 +87,7 @@ pub fn secret_right(image: &Image) -> Result<()> {
     explain(&server, ping_host_behind(&guest))
 }
 
-/// The client does not challenge, so that the server is the one to notice.
+/// The client sends no challenge, so the server must detect the wrong secret.
 pub fn secret_wrong(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(
@@ -121,7 +121,7 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
     })
 }
 
-/// Waits until pppd says that the server refused what it offered by this method.
+/// Waits until pppd logs an authentication failure for `method`.
 pub fn wait_for_refusal(client: &Client, method: &str) -> Result<()> {
     let text = match method {
         "pap" => "PAP authentication failed",

@@ -1,4 +1,4 @@
-//! A real client whose packets the kernel forwards by itself, held to a rate that he hardly reaches and to a filter.
+//! Tests the XDP fast path with a real client that has a filter and a high rate limit.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -27,9 +27,9 @@ rate_down = "1G"
 filters = ["no-mail"]
 "#;
 
-/// The way to the internet.
+/// The LNS's default gateway.
 const ROUTER: &str = "203.0.113.3";
-/// How long it may take to find and try its cards.
+/// Timeout for the daemon to find and test its NICs.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The fast path must forward more packets than this. The kernel may merge segments into packets of several times the MTU.
 const LEAST: u64 = TRANSFER_BYTES as u64 / 5_000;
@@ -37,14 +37,15 @@ const LEAST: u64 = TRANSFER_BYTES as u64 / 5_000;
 pub fn path(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let guest = lab.boot_guest()?;
-    // A bridge takes no program, so the client's line ends at the LNS itself.
+    // The XDP program cannot attach to a bridge, so connect the client's TAP directly to the LNS.
     lab.lns.ip(&format!("addr del {LNS_ADDRESS}/24 dev access"))?;
     lab.lns.ip("link set tap0 nomaster")?;
     lab.lns.ip(&format!("addr add {LNS_ADDRESS}/24 dev tap0"))?;
-    // Whose routers they are is no subscriber's business, so the host behind has an address of its own for that.
+    // Subscribers may not reach router addresses, so the core host uses a separate address as the gateway.
     lab.behind.ip(&format!("addr add {ROUTER}/24 dev eth0"))?;
     lab.lns.ip(&format!("route add default via {ROUTER}"))?;
-    // The other end of the pair polls, as a network card does. It leaves checksums unfinished, which the client would see.
+    // GRO makes the veth peer use NAPI polling, as a real NIC does. The peer leaves checksums incomplete,
+    // which the client would notice.
     lab.behind.offload("eth0", "gro on")?;
     let user = format!("\n[[user]]\nname = {USER:?}\npassword = {PASSWORD:?}\npolicy = \"line\"\n");
     let settings = Settings {
@@ -87,7 +88,7 @@ fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Nobody tells it which they are.
+/// Waits until the daemon has discovered both NICs, which are not configured explicitly.
 fn wait_for_cards(server: &Server) -> Result<()> {
     let until = Instant::now() + PATIENCE;
     loop {

@@ -1,4 +1,4 @@
-//! Sessions that are passed on, with l2tpns at either side of ours: as the LNS that takes them, and as the LAC that brings them.
+//! Tests tunnel switching with l2tpns, both as the next LNS and as the LAC.
 
 use std::net::Ipv4Addr;
 
@@ -20,9 +20,9 @@ use crate::bench::radius::{self, Radius};
 
 /// Where l2tpns listens.
 const NEXT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
-/// What its RADIUS server gives the first subscriber.
+/// The address that l2tpns's RADIUS server assigns to the first subscriber.
 const SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 66, 0, 7);
-/// Where l2tpns is the LAC, and whom it brings.
+/// The address of l2tpns when it is the LAC.
 const CARRIER: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 40);
 const WHOLESALE: &str = "wholesale";
 const WHOLESALE_USER: &str = "ada@shop.example";
@@ -60,7 +60,8 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// l2tpns hears the subscriber by PPPoE, asks him who he is, and brings his realm to us: the carrier's side of a wholesale line.
+/// Uses l2tpns as a wholesale carrier's LAC: it terminates PPPoE, requests the user name, and tunnels the
+/// user's realm to Holdfast.
 pub fn from_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let carrier = Namespace::create("carrier")?;
@@ -93,7 +94,7 @@ pub fn from_l2tpns(image: &Image) -> Result<()> {
     })
 }
 
-/// The address of the interface, once it is up.
+/// Connects over PPPoE, and returns the interface's address.
 fn dial_by_pppoe(guest: &Guest) -> Result<String> {
     let since = guest.journal_length();
     guest.write(
@@ -110,7 +111,8 @@ fn dial_by_pppoe(guest: &Guest) -> Result<String> {
     })
 }
 
-/// It proves itself with its own secret, whatever is said of the one that it calls.
+/// Returns the l2tpns configuration. l2tpns authenticates with its global `l2tp_secret`, regardless of the
+/// secret configured for the remote LNS.
 fn startup_config(name: &str, address: Ipv4Addr, secret: &str) -> String {
     format!(
         "set debug 3\nset hostname \"{name}\"\nset bind_address {address}\nset peer_address 100.66.0.1\nset l2tp_secret \"{secret}\"\n\

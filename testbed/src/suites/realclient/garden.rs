@@ -1,4 +1,5 @@
-//! A walled garden around a real client: FreeRADIUS puts him into it, `radclient` lets him out and in again.
+//! Tests a walled garden with a real client. FreeRADIUS applies the filter at login, and CoA requests remove
+//! and restore it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -49,7 +50,8 @@ pub fn switched(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// The garden has the high ports of the host behind; "open" lets out.
+/// Returns the configuration. The filter `garden` permits only the high TCP ports of the core host, and
+/// `open` permits everything.
 fn sections() -> String {
     format!(
         "[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n\
@@ -66,7 +68,8 @@ fn order(lab: &Lab, filter: &str) -> Result<()> {
     expect_that(said.contains("Received CoA-ACK"), || format!("{filter}: {said}"))
 }
 
-/// What is listed can be reached, pages are the portal's, and the rest is prohibited.
+/// Checks that permitted destinations are reachable, that HTTP is redirected to the portal, and that other
+/// traffic is rejected.
 fn expect_inside(lab: &Lab, guest: &Guest) -> Result<()> {
     let ping = guest.start(&format!("ping -c 2 -i 0.2 -W 2 {BEHIND_ADDRESS}"))?;
     let ping = guest.finish(ping, LIMIT)?;
@@ -88,7 +91,7 @@ fn expect_inside(lab: &Lab, guest: &Guest) -> Result<()> {
     })
 }
 
-/// What a request for a page brings.
+/// Sends an HTTP request and returns the response.
 fn ask_for_page(guest: &Guest) -> Result<String> {
     let request = "GET /news HTTP/1.1\\r\\nHost: example.org\\r\\n\\r\\n";
     let script = format!("printf '{request}' | nc -w 5 {BEHIND_ADDRESS} 80");

@@ -18,7 +18,7 @@ use ipnet::Ipv6Net;
 use super::traffic::ping_from_behind;
 use super::{connect, explain, ping_host_behind};
 
-/// pppd's own option; without it, it does not ask for IPv6.
+/// The pppd option that enables IPv6.
 const ASK: &str = "+ipv6";
 /// How long the daemon stays dead.
 const DEAD: Duration = Duration::from_secs(4);
@@ -50,7 +50,7 @@ pub fn advertised(image: &Image) -> Result<()> {
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
     explain(&server, ping_host_behind(&guest))?;
     explain(&server, ping_both_ways(&lab, image, &guest, address))?;
-    // What does not fit is answered with what does: the sender learns the path's MTU.
+    // An oversized packet gets ICMPv6 Packet Too Big, from which the sender learns the path MTU.
     let whole = ping_from_behind(
         &lab,
         image,
@@ -87,7 +87,7 @@ pub fn alone(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
-    // pppd asks for IPv4 as well, and has to live without.
+    // pppd also requests IPv4, which is rejected.
     let mut client = Client::start(&guest, &dialup(IPV6_USER))?;
     client.dial()?;
     let (interface, _) = explain(&server, client.wait_ipv6_up())?;
@@ -117,7 +117,8 @@ pub fn not_there(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// The daemon dies and comes back: neither protocol is negotiated anew, and DHCPv6 gives the same.
+/// Checks that a kill and restart renegotiates neither IPv4 nor IPv6, and that DHCPv6 delegates the same
+/// prefix.
 pub fn kill(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut server = Server::start(&lab, &settings())?;
@@ -154,7 +155,7 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
     }
 }
 
-/// The address must lie in the session's prefix, and that in the pool.
+/// Checks that the address is in the session's prefix, and that the prefix is in the pool.
 fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> {
     let net = |text: &str| text.parse::<Ipv6Net>().ok();
     let right = prefix
@@ -166,17 +167,17 @@ fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> 
     })
 }
 
-/// The address that the guest has made of a Router Advertisement.
+/// Returns the address that the guest derived from a Router Advertisement.
 pub(super) fn learned(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     global_address(guest, interface)
 }
 
-/// The address that dhcp6c has made of the delegated prefix.
+/// Returns the LAN address that dhcp6c derived from the delegated prefix.
 fn on_lan(guest: &Guest) -> Result<Ipv6Addr> {
     global_address(guest, "eth0")
 }
 
-/// From the guest to the host behind the LNS, and from there to the guest's address.
+/// Pings the core host from the guest, and the guest from the core host.
 pub(super) fn ping_both_ways(lab: &Lab, image: &Image, guest: &Guest, address: Ipv6Addr) -> Result<()> {
     guest.check(&format!(
         "ping -6 -c 3 -i 0.2 -W 2 -I {address} {BEHIND_ADDRESS6}"

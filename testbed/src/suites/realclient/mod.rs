@@ -1,4 +1,5 @@
-//! xl2tpd and pppd on the real kernel's PPP against Holdfast. Each test has a lab and a daemon of its own.
+//! Tests Holdfast with real clients: xl2tpd and pppd on the Linux kernel's PPP. Each test has its own lab and
+//! daemon.
 
 mod authentication;
 mod fast;
@@ -234,12 +235,12 @@ pub fn run(context: &Context) -> Outcome {
     })
 }
 
-/// The dial-up of one of the configured users.
+/// Returns the client settings of one of the configured users.
 fn subscriber(number: usize) -> Dialup {
     Dialup::new(LNS_ADDRESS, USERS[number], PASSWORD)
 }
 
-/// Dials; a failure brings the daemon's log along.
+/// Connects a client. Errors include the daemon's log.
 fn connect<'g>(guest: &'g Guest, server: &Server, dialup: &Dialup) -> Result<(Client<'g>, Interface)> {
     explain(server, Client::connect(guest, dialup))
 }

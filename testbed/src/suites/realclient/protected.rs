@@ -1,4 +1,4 @@
-//! What a subscriber reaches of the LNS itself, and what not.
+//! Tests which services of the LNS host a subscriber can reach.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
@@ -18,12 +18,12 @@ use holdfast_lab::{BEHIND_ADDRESS, LNS_CORE_ADDRESS, Lab};
 
 use super::{connect, explain, subscriber};
 
-/// Stands for any service of the host, such as SSH.
+/// Port of an arbitrary host service, such as SSH.
 const SERVICE: u16 = 2222;
-/// The one that the configuration opens.
+/// Port that the configuration opens to subscribers.
 const OPEN: u16 = 8443;
 const DOMAIN: u16 = 53;
-/// What each service says.
+/// The text that each service sends.
 const WORD: &str = "at your service";
 const LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
@@ -47,7 +47,7 @@ impl Services {
             threads.push(thread::spawn(move || {
                 while !over.load(Relaxed) {
                     match listener.accept() {
-                        // Who hangs up before has had his answer too.
+                        // Ignore the error if the client has already closed the connection.
                         Ok((mut stream, _)) => drop(writeln!(stream, "{WORD}")),
                         Err(_) => thread::sleep(POLL),
                     }
@@ -118,13 +118,13 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// Whether a connection brings the service's word.
+/// Returns whether the guest receives the banner from this address and port.
 fn hears(guest: &Guest, address: Ipv4Addr, port: u16) -> Result<bool> {
     let script = format!("nc -w 2 {address} {port} </dev/null");
     Ok(guest.finish(guest.start(&script)?, LIMIT)?.stdout.contains(WORD))
 }
 
-/// Whoever works on the LNS reaches a subscriber's router.
+/// Checks that an operator on the LNS host can reach a subscriber's CPE.
 fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber: Ipv4Addr) -> Result<()> {
     for source in [LNS_CORE_ADDRESS.to_string(), String::new()] {
         let from = if source.is_empty() {

@@ -1,4 +1,4 @@
-//! FreeRADIUS judges a real pppd.
+//! Tests a real pppd that FreeRADIUS authenticates.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ pub fn ms_chap_v2(image: &Image) -> Result<()> {
     judged(image, &["ms-chap-v2"], "<auth chap MS-v2>")
 }
 
-/// Dials with the right password, and with a wrong one, where the server takes one method only, which pppd's log must name.
+/// Dials with the right and with a wrong password. The server allows only one method, which pppd must log.
 fn judged(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {ADDRESS}\n");
@@ -61,14 +61,14 @@ fn judged(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<
     explain(&server, super::authentication::wait_for_refusal(&client, auth[0]))
 }
 
-/// A host behind the subscriber, in the network that the Accept routes to him.
+/// A host behind the subscriber, within the Access-Accept's Framed-Route.
 const HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 70);
 const PRODUCT: &str = "    Framed-Route = \"192.0.2.64/28 0.0.0.0 1\",\n    WISPr-Bandwidth-Max-Up = 2000000,\n\
                            \x20   WISPr-Bandwidth-Max-Down = 8000000,\n    Session-Timeout = 12\n";
-/// How long its end may take to be heard of.
+/// Timeout for the end of the session, and for its Stop record.
 const END_LIMIT: Duration = Duration::from_secs(60);
 
-/// A route, rates and a time that the session may last, all of an Access-Accept.
+/// Checks the Framed-Route, rate limits and Session-Timeout of an Access-Accept.
 pub fn product(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n{PRODUCT}");
@@ -94,7 +94,7 @@ pub fn product(image: &Image) -> Result<()> {
         .map(|session| (session.rate_up_bits_per_second, session.rate_down_bits_per_second))
         .collect();
     expect_that(rates == [(2_000_000, 8_000_000)], || format!("{sessions:?}"))?;
-    // What is sent in one go is more than the burst, so some of it waits: all arrives in the end.
+    // These pings exceed the burst size, so some are queued, but all should arrive.
     let flood = format!("-c 40 -i 0.002 -s 1000 -W 5 {HOST}");
     explain(&server, ping_from_behind(&lab, image, &flood).map(drop))?;
     explain(&server, client.wait_down(END_LIMIT))?;

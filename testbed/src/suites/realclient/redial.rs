@@ -1,4 +1,4 @@
-//! Clients that go and come back.
+//! Tests real clients that redial after a hang-up or a power loss.
 
 use std::time::{Duration, Instant};
 
@@ -28,12 +28,13 @@ pub fn hang_up(image: &Image) -> Result<()> {
     expect_sessions(&server, 1)
 }
 
-/// The stale tunnel and session must not be in the way; they go when the daemon notices.
+/// Checks that the stale tunnel and session do not block a redial. The daemon removes them when it detects
+/// that they are dead.
 pub fn vanish(image: &Image) -> Result<()> {
     vanish_and_redial(image, &subscriber(0)).map(drop)
 }
 
-/// A user with an address of his own gets it again: the new session replaces the stale one.
+/// Checks that a user with a static address gets it again: the new session replaces the stale one.
 pub fn vanish_with_fixed_address(image: &Image) -> Result<()> {
     let interface = vanish_and_redial(image, &Dialup::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
     expect_that(interface.local == FIXED_ADDRESS, || {
@@ -41,8 +42,8 @@ pub fn vanish_with_fixed_address(image: &Image) -> Result<()> {
     })
 }
 
-/// The power fails at the client, and it is back at once: same address, same port, same user. The machine that comes
-/// back is another one, booted before, as booting takes its time.
+/// Cuts the client's power, and redials at once with the same address, port and user. A second guest, booted
+/// in advance, does the redial, because booting is slow.
 fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
     let lab = Lab::build(image)?;
     // Without keepalives, the stale session is still there when the client dials, however slow the machine is.
@@ -76,7 +77,7 @@ fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
     Ok(interface)
 }
 
-/// Waits until the daemon has so many sessions.
+/// Waits until the daemon has `count` sessions.
 fn expect_sessions(server: &Server, count: usize) -> Result<()> {
     let deadline = Instant::now() + RELEASE_LIMIT;
     loop {

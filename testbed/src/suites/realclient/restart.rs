@@ -1,4 +1,4 @@
-//! The daemon dies under a real client, comes back, and the client never knows.
+//! Tests that a real client does not notice a restart of the daemon.
 
 use std::thread;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::{connect, explain, ping_host_behind, subscriber};
 const DEAD: Duration = Duration::from_secs(4);
 /// Long enough after the restart for a renegotiation to show.
 const WATCHED: Duration = Duration::from_secs(5);
-/// The daemon writes its counters so often; those of the last moments may be lost with it.
+/// Long enough for one checkpoint of the counters. Traffic after the last checkpoint may be lost in a kill.
 const CHECKPOINT: Duration = Duration::from_secs(11);
 
 pub fn kill(image: &Image) -> Result<()> {
@@ -43,7 +43,8 @@ pub fn kill_in_flood(image: &Image) -> Result<()> {
     })
 }
 
-/// Pings without a pause while the daemon stops as told, stays away, and comes back.
+/// Pings continuously while `stop` ends the daemon and the daemon restarts. Checks that the session and its
+/// counters survive.
 fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut server = Server::start(&lab, &Settings::default())?;
@@ -76,7 +77,7 @@ fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>)
     })
 }
 
-/// What a client would notice.
+/// Client state that changes if the link goes down or is renegotiated.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     interface_index: u32,
@@ -108,7 +109,7 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
     }
 }
 
-/// It is still the same session, and none of its counters has gone back.
+/// Checks that the session is the same and that no counter has decreased.
 fn expect_goes_on(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
     let identity = |session: &SessionInfo| {
         (

@@ -1,4 +1,5 @@
-//! Lines of our own: to real LNSs of others, and from one Holdfast to another with networks behind both.
+//! Tests site-to-site tunnels to l2tpns and xl2tpd, and between two Holdfast nodes with a network behind
+//! each.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -22,18 +23,18 @@ use super::explain;
 use super::traffic::{ping_from, ping_from_behind};
 use crate::bench::radius::{self, Radius};
 
-/// xl2tpd's file takes no blanks.
+/// xl2tpd's secrets file does not allow spaces.
 const SECRET: &str = "between-two-sites";
-/// A line is dialled again after some seconds.
+/// Allows for redials, which are several seconds apart.
 const UP_LIMIT: Duration = Duration::from_secs(40);
-/// Where l2tpns listens, and what it gives us.
+/// The address of l2tpns. It assigns `GIVEN` to Holdfast.
 const NEXT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
 const GIVEN: Ipv4Addr = Ipv4Addr::new(100, 66, 0, 7);
-/// The other Holdfast on the network between the two, and the host behind it.
+/// The address of the remote Holdfast. `BEYOND` is a host behind it.
 const FAR: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 50);
 const BEYOND: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
 const BEYOND6: &str = "2001:db8:99::2";
-/// What lies behind an LNS of others, on its own host.
+/// An address in the network behind the third-party LNS, configured on that LNS's host.
 const OF_PEER: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
 const ROUTES: &str = "routes = [\"10.98.0.0/24\"]\n";
 
@@ -46,7 +47,7 @@ fn site(endpoint: Ipv4Addr, more: &str) -> Settings {
     }
 }
 
-/// The line as the node shows it, once it is up.
+/// Waits until the site is up, and returns its status.
 fn wait_up(server: &Server) -> Result<SiteInfo> {
     let deadline = Instant::now() + UP_LIMIT;
     loop {
@@ -83,12 +84,12 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let blamed = |error| Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let line = wait_up(&server).map_err(blamed)?;
     expect_that(line.address == GIVEN.to_string(), || format!("{line:?}"))?;
-    // It routes our address to the line, and our end answers.
+    // l2tpns routes the assigned address into the tunnel, and Holdfast's end replies.
     let answered = ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 -I {OF_PEER} {GIVEN}"));
     explain(&server, answered).map_err(blamed).map(drop)
 }
 
-/// xl2tpd takes calls, with pppd as the server and a network of its own.
+/// Starts xl2tpd as an LNS, with pppd as the PPP server and a local network.
 fn start_lns(guest: &Guest, authentication: &str) -> Result<()> {
     guest.write(
         "lns.conf",
@@ -145,7 +146,7 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     expect_that(line.far_address == "192.168.200.1", || format!("{line:?}"))?;
     guest.check("ip route add 203.0.113.0/24 dev ppp0")?;
     let pings = "ping -c 3 -i 0.2 -W 2";
-    // Our end of the line, the network behind us, and the other way.
+    // Ping Holdfast's end of the link and the network behind Holdfast, then ping in the other direction.
     explain(&server, guest.check(&format!("{pings} {}", line.address))).map_err(blamed)?;
     explain(
         &server,
@@ -156,7 +157,7 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     explain(&server, back).map_err(blamed).map(drop)
 }
 
-/// Another Holdfast with a host behind it.
+/// The namespaces of the remote Holdfast and of a host behind it.
 struct Far {
     place: Namespace,
     beyond: Namespace,
@@ -199,7 +200,8 @@ impl Far {
     }
 }
 
-/// IPv4 and IPv6 from one network to the other, whichever end is killed and started again; nothing is dialled anew.
+/// Checks that IPv4 and IPv6 pass between the two networks after either node is killed and restarted, without
+/// a redial.
 pub fn two_of_ours(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let far = Far::build(&lab)?;

@@ -1,4 +1,4 @@
-//! Subscribers' packets through the LNS, of all sizes.
+//! Tests forwarding for real clients: pings, TCP transfers, MRU and fragmentation.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -21,7 +21,7 @@ pub(super) const TRANSFER_BYTES: usize = 10_000_000;
 /// For `--long`.
 const LONG_TRANSFER_BYTES: usize = 50_000_000;
 const TRANSFER_LIMIT: Duration = Duration::from_secs(120);
-/// IPv4 and ICMP headers: what a ping's size does not count.
+/// Length of the IPv4 and ICMP headers, which `ping -s` does not include.
 const PING_HEADERS: u16 = 28;
 
 pub fn ping_behind(image: &Image) -> Result<()> {
@@ -58,7 +58,8 @@ fn transfer(image: &Image, bytes: usize) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// Sends so many bytes over TCP each way between the client and the host behind the LNS, and compares their checksums.
+/// Sends `bytes` bytes over TCP in each direction between the client and the host behind the LNS, and
+/// compares checksums.
 pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes: usize) -> Result<()> {
     let source = Transfer::source(lab, bytes)?;
     let script = format!("nc {BEHIND_ADDRESS} {} </dev/null | md5sum", source.port);
@@ -95,8 +96,8 @@ pub fn mru_1492(image: &Image) -> Result<()> {
     large_pings(image, 1492)
 }
 
-/// Packets as large as the link takes pass whole, larger ones in fragments, and those that must not be fragmented are
-/// answered with the size that fits.
+/// Checks that packets up to the MRU pass whole and larger ones in fragments. Larger packets with DF set must
+/// get ICMP Fragmentation Needed.
 fn large_pings(image: &Image, mru: u16) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(
@@ -179,12 +180,12 @@ pub fn four_clients(image: &Image) -> Result<()> {
     })
 }
 
-/// Pings a subscriber from the host behind the LNS, with the ping of the guests' root tree.
+/// Pings from the host behind the LNS, using the guest image's `ping`.
 pub fn ping_from_behind(lab: &Lab, image: &Image, arguments: &str) -> Result<String> {
     ping_from(&lab.behind, image, arguments)
 }
 
-/// The same from another host.
+/// Pings from the namespace `place`, using the guest image's `ping`.
 pub fn ping_from(place: &Namespace, image: &Image, arguments: &str) -> Result<String> {
     let mut command = place.command("chroot");
     run(command

@@ -1,10 +1,10 @@
-//! The numbered cases that an LNS has to get right, each in a line, and those that are not due yet.
+//! The list of numbered protocol cases that an LNS must handle, including those that are deferred.
 
 /// A case and its number, which test functions carry as `s_NUMBER_...`.
 pub struct Scenario {
     pub number: u16,
     pub case: &'static str,
-    /// Why no test is due yet; `None` if one is.
+    /// Why the case needs no test yet. `None` if a test is required.
     pub not_due: Option<&'static str>,
 }
 
@@ -170,7 +170,7 @@ pub const SCENARIOS: &[Scenario] = &[
     due(159, "Disconnect for a session of another node"),
     due(160, "accounting server dead for long"),
     due(161, "octet counter beyond 2^32"),
-    // We are the LAC: sessions that are passed on.
+    // Tunnel switching: Holdfast is the LAC.
     due(200, "a call for a tunnel that is not open yet"),
     due(201, "a password for an LNS with a secret, and for one without"),
     due(202, "CDN of the LNS that has the session"),
@@ -182,7 +182,7 @@ pub const SCENARIOS: &[Scenario] = &[
         207,
         "the next LNS is this one, or the one that the session came from",
     ),
-    // We are the subscriber: lines of our own.
+    // Site-to-site tunnels: Holdfast is the client.
     due(208, "both ends open a tunnel to each other at once"),
     due(209, "CHAP Challenge on an open line"),
     due(210, "the far end negotiates anew and gives another address"),
@@ -194,7 +194,7 @@ pub const SCENARIOS: &[Scenario] = &[
         "DHCPv6: the delegated prefix is renewed, changed, or no more",
     ),
     due(215, "each end has a line to the other"),
-    // Sessions that are passed on, once more.
+    // Tunnel switching, continued.
     due(216, "the LAC demands numbered data messages"),
     due(217, "the call comes back by way of other LNSs"),
 ];

@@ -1,8 +1,8 @@
-//! The table `testbed/scenarios.md`: which test proves which numbered case.
+//! Generates and checks `testbed/scenarios.md`, which maps numbered cases to their tests.
 //!
-//! A test function that proves cases 31 and 32 is called `s_31_s_32_...`, one that proves 1 to 4 `s_1_to_s_4_...`. The table is made from those names
-//! (`holdfast-testbed scenarios --write`); the suite checks that it is up to date, that no case that is due lacks a test,
-//! and that each test named in it ran and passed.
+//! A test for cases 31 and 32 is named `s_31_s_32_...`, and a test for cases 1 to 4 `s_1_to_s_4_...`.
+//! `holdfast-testbed scenarios --write` generates the table from those names. The suite checks that the table
+//! is up to date, that every required case has a test, and that each listed test ran and passed.
 
 mod catalogue;
 
@@ -31,7 +31,7 @@ pub struct Arguments {
     write: bool,
 }
 
-/// A test function that carries numbers.
+/// A test function whose name starts with case numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct NumberedTest {
     name: String,
@@ -170,7 +170,7 @@ fn numbered_tests(workspace: &Path) -> Vec<NumberedTest> {
     files.flat_map(in_file).collect()
 }
 
-/// The numbered test that a line of source begins, if it does.
+/// Parses a source line that starts the definition of a numbered test.
 fn numbered_test(line: &str, file: &str) -> Option<NumberedTest> {
     let code = line.trim_start();
     let code = code.strip_prefix("pub ").unwrap_or(code);

@@ -1,5 +1,5 @@
-//! A RADIUS server whose records are wrong for some subscribers: it gives them what is another's, theirs twice, or more than a row
-//! holds.
+//! Simulates bad RADIUS records: addresses and prefixes that conflict, invalid session replacements, and
+//! attributes too large for a row.
 
 use holdfast::lns::inherited::Inherited;
 use holdfast_cluster::commands::SessionKey;
@@ -8,14 +8,14 @@ use holdfast_protocol::SessionIds;
 
 use super::*;
 
-/// Calls of a LAC from this number on have careless records.
+/// Calls from this number up get bad records.
 pub const CARELESS_FROM: u16 = 100;
 
-/// More than the table takes as a row.
+/// Exceeds the table's size limit for a row.
 const TOO_LARGE: usize = 20_000;
 
 impl World {
-    /// What the subscriber with this number is granted, if that is more than `address`.
+    /// Returns the subscriber's special authorization, or `None` if it just gets `address`.
     pub(super) fn look_up(&mut self, key: SessionIds, number: u32, address: Ipv4Addr) -> Option<Grant> {
         let mut grant = Grant {
             address: Some(address),
@@ -51,7 +51,7 @@ impl World {
         }
     }
 
-    /// An address that is in use, and by which session.
+    /// Returns a random address that is in use, and its session.
     fn somebodys(&mut self) -> Option<(Ipv4Addr, SessionKey)> {
         let up = self.lacs.iter().flat_map(|lac| lac.line.calls.values());
         let up = up

@@ -1,5 +1,5 @@
-//! Nothing that a peer could rely on leaves before it is in the table: checked for all that leaves, in every
-//! test.
+//! Checks, for every packet in every test, that the LNS sends nothing that a peer could rely on before the
+//! table has accepted it.
 
 use holdfast_ppp::frame::Frame;
 
@@ -11,7 +11,7 @@ const CONFIGURE_ACK: u8 = 2;
 const TERMINATE_ACK: u8 = 6;
 
 impl World {
-    /// Nr acknowledges nothing that the row does not hold as received, and no Ns is used that the row has not given out.
+    /// Checks that neither the Nr nor the Ns of a control message is ahead of the tunnel's row.
     pub(super) fn check_control(&self, tunnel: TunnelId, datagram: &[u8]) {
         let Ok(Packet::Control(packet)) = header::decode(datagram) else {
             panic!("the LNS sent no control message");
@@ -39,8 +39,8 @@ impl World {
         }
     }
 
-    /// The subscriber is not told that the link is open before the row is, and nothing that ends or renegotiates it is said
-    /// while the row is.
+    /// Checks that the IPCP Configure-Ack is sent only when the row is open, and that frames that end or
+    /// renegotiate the link are sent only when it is not.
     pub(super) fn check_frame(&self, tunnel: TunnelId, session: SessionId, octets: &[u8]) {
         let row = self.table().session(tunnel, session);
         let open = row.is_some_and(|row| row.is_open());

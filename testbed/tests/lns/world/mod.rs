@@ -1,11 +1,11 @@
-//! A standalone LNS with the daemon's engines, and LACs with subscribers, in virtual time.
+//! Test fixture: a standalone LNS with the daemon's engines, and LACs with subscribers, in virtual time.
 //!
 //! ```text
 //!  Client <-> Lac (Connection) <-- lossy network --> shard, tunnels, sessions --proposals--> table
-//!                                                         ^------------ verdicts ------------'
+//!                                                         ^------------ results -------------'
 //! ```
 //!
-//! A test can hold up or cut off the proposals, and crash the process after any input.
+//! A test can delay or drop the proposals, and crash the process after any input.
 
 mod careless;
 mod invariants;
@@ -49,14 +49,14 @@ const CONFIGURATION: &str = r#"
     secret = "known to both the client and the server"
 "#;
 
-/// Between two ticks of the table. Deadlines of tunnels and sessions are met exactly.
+/// Interval between ticks of the table. Tunnel and session timers fire at their exact deadlines.
 const TICK: Duration = Duration::from_millis(100);
-/// From a proposal to its verdict.
+/// Time from a proposal to its result.
 const COMMIT: Duration = Duration::from_millis(3);
-/// One way over the network.
+/// One-way network delay.
 const TRIP: Duration = Duration::from_millis(5);
 
-/// What the network does to datagrams, in percent, both ways.
+/// Network fault rates in percent, for both directions.
 #[derive(Clone, Copy, Default)]
 pub struct Impairment {
     pub loss: u64,
@@ -64,34 +64,34 @@ pub struct Impairment {
     pub reordering: u64,
 }
 
-/// What becomes of proposals.
+/// How the fixture delivers proposals to the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Way {
-    /// Judged, and the verdict comes back.
+    /// Proposals are applied, and their results are returned.
     Open,
-    /// They wait.
+    /// Proposals are queued until the test releases them.
     Held,
-    /// They vanish.
+    /// Proposals are dropped.
     Cut,
 }
 
-/// What a crash of the LNS does to proposals on their way.
+/// What happens to the proposals that are in flight when the LNS crashes.
 #[derive(Clone, Copy, Debug)]
 pub enum InFlight {
-    /// Never arrive.
+    /// The proposals never reach the table.
     Lost,
-    /// Are judged, but nobody hears of it.
+    /// The proposals are applied, but their results are lost.
     Judged,
-    /// Arrive after the successor has taken over.
+    /// The proposals arrive after the new process has taken over.
     Late,
 }
 
-/// When the LNS dies, and how.
+/// A scheduled crash of the LNS.
 #[derive(Clone, Copy, Debug)]
 pub struct Crash {
-    /// After so many inputs.
+    /// Zero-based index of the input after which the LNS crashes.
     pub after: usize,
-    /// Whether what the last input gave still leaves.
+    /// Whether the outputs of the last input are sent before the crash.
     pub says_it: bool,
     pub in_flight: InFlight,
 }
@@ -115,7 +115,7 @@ enum Timer {
     Client(usize, SessionId),
 }
 
-/// See the module.
+/// The LNS under test, its LACs, and the network between them.
 pub struct World {
     pub now: Duration,
     pub lns: Runtime,
@@ -125,9 +125,9 @@ pub struct World {
     pub way: Way,
     pub crash: Option<Crash>,
     pub impairment: Impairment,
-    /// Whether LACs want data numbered.
+    /// Whether the LACs require sequenced data messages.
     pub sequencing: bool,
-    /// Inputs that the LNS has taken.
+    /// Number of inputs that the LNS has handled.
     pub steps: usize,
     /// Control messages and PPP frames that left the LNS.
     pub said: Vec<Vec<u8>>,
@@ -136,11 +136,11 @@ pub struct World {
     /// What the table has rejected, and for which user.
     pub refused: Vec<(Vec<u8>, Refusal)>,
     pub authentications: usize,
-    /// What is granted to a subscriber otherwise than to all.
+    /// Overrides of the default authorization, by subscriber number.
     pub records: BTreeMap<u32, fn(&mut Grant)>,
-    /// Whether some subscribers are given what cannot be.
+    /// Whether some subscribers get conflicting or invalid authorizations.
     pub is_careless: bool,
-    /// Whether the answer to an authentication is kept back.
+    /// Whether the RADIUS server ignores Access-Requests.
     pub radius_silent: bool,
     held: Vec<Proposal>,
     arrivals: BTreeMap<u64, Arrival>,
@@ -193,7 +193,8 @@ impl World {
         world
     }
 
-    /// An echo is not retransmitted: over a network that loses one in ten, some idle session in a thousand misses three in a row.
+    /// Disables LCP echoes. They are not retransmitted, so with 10 % loss about one idle session in 1,000
+    /// would miss three in a row.
     pub fn send_no_echoes(&mut self) {
         self.configure(|config| config.ppp.echo_interval = Duration::ZERO);
     }
@@ -229,7 +230,7 @@ impl World {
         counters.map(|counter| self.metrics.get(counter)).iter().sum()
     }
 
-    /// A LAC that opens a tunnel under `tunnel`, with `calls` calls to place once it is up.
+    /// Adds a LAC that opens a tunnel with the ID `tunnel` and then places `calls` calls.
     pub fn add_lac(&mut self, tunnel: u16, calls: u16) -> usize {
         self.add_lac_with(tunnel, calls, Settings::default())
     }
@@ -244,12 +245,12 @@ impl World {
         lac
     }
 
-    /// Another tunnel from the address and port of `lac`.
+    /// Opens another tunnel from the address and port of `lac`.
     pub fn add_lac_at(&mut self, lac: usize, tunnel: u16) -> usize {
         self.push_lac(self.lacs[lac].address, tunnel)
     }
 
-    /// A LAC at another port.
+    /// Adds a LAC with a different address and port.
     pub fn add_lac_elsewhere(&mut self, tunnel: u16) -> usize {
         self.push_lac(SocketAddr::from(([203, 0, 113, 9], 40_000)), tunnel)
     }
@@ -269,7 +270,7 @@ impl World {
         self.table_time_runs = true;
     }
 
-    /// The LAC forgets everything and opens a tunnel anew, under the same id and from the same port.
+    /// Discards the LAC's state, and opens a new tunnel with the same ID and port.
     pub fn restart_lac(&mut self, lac: usize, calls: u16) {
         let tunnel = self.lacs[lac].line.connection.local().get();
         for session in self.lacs[lac].line.calls.keys() {
@@ -285,13 +286,13 @@ impl World {
         self.settle_lac(lac);
     }
 
-    /// Something the LAC does by itself.
+    /// Runs `act` on a LAC and sends the resulting messages.
     pub fn at_lac(&mut self, lac: usize, act: impl FnOnce(&mut Lac, Duration)) {
         act(&mut self.lacs[lac], self.now);
         self.settle_lac(lac);
     }
 
-    /// Something a subscriber does.
+    /// Runs `act` on a subscriber's PPP client and sends the resulting frames.
     pub fn at_client(
         &mut self,
         lac: usize,
@@ -303,12 +304,12 @@ impl World {
         self.settle_client(lac, session);
     }
 
-    /// A datagram that the LAC's own connection knows nothing of.
+    /// Sends a raw datagram from the LAC's address, bypassing its control connection.
     pub fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
         self.schedule(TRIP, Arrival::Lns { lac, datagram });
     }
 
-    /// The LAC's SCCRQ once more, octet for octet.
+    /// Sends an exact copy of the LAC's SCCRQ.
     pub fn repeat_sccrq(&mut self, lac: usize) {
         let local = self.lacs[lac].line.connection.local();
         let mut again = Connection::initiate(Settings::default(), self.now, local);
@@ -317,12 +318,13 @@ impl World {
         self.inject(lac, datagram);
     }
 
-    /// A message that the LAC's own connection knows nothing of, in order after its last one. Its own next one is out of order.
+    /// Sends a message with the LAC's next Ns, bypassing its control connection. The LAC's own next message
+    /// is then out of sequence.
     pub fn inject_message(&mut self, lac: usize, session: Option<SessionId>, message: Message) {
         self.inject_ahead(lac, session, message, 0);
     }
 
-    /// The same, leaving out `ahead` numbers.
+    /// Like `inject_message`, but skips `ahead` sequence numbers.
     pub fn inject_ahead(&mut self, lac: usize, session: Option<SessionId>, message: Message, ahead: u16) {
         let connection = &self.lacs[lac].line.connection;
         let progress = connection.progress();
@@ -335,13 +337,13 @@ impl World {
         self.inject(lac, message.encode(header, None));
     }
 
-    /// Control messages that left the LNS.
+    /// Returns the number of control messages that the LNS has sent.
     pub fn control_said(&self) -> usize {
         let control = |octets: &&Vec<u8>| matches!(header::decode(octets), Ok(Packet::Control(_)));
         self.said.iter().filter(control).count()
     }
 
-    /// Another actor takes the tunnel's row.
+    /// Gives the tunnel's row a new generation, as if another actor had reclaimed it.
     pub fn usurp(&mut self, tunnel: TunnelId) {
         let life = self
             .lns
@@ -402,7 +404,7 @@ impl World {
         }
     }
 
-    /// The next thing to happen, if it happens before `end`.
+    /// Handles the next event up to time `end`. Returns `false` if there is none.
     fn step_until(&mut self, end: Duration) -> bool {
         self.timers.set(Timer::Lns, self.lns.poll_timeout());
         let arrival = self.order.peek().map(|Reverse((at, _))| *at);

@@ -1,4 +1,5 @@
-//! The LNS: feeds the daemon's engines, carries proposals to the table, and crashes and restarts.
+//! The fixture's LNS process: drives the daemon's engines, delivers proposals to the table, and simulates
+//! crashes and restarts.
 
 use holdfast::aaa::radius::dictionary::attribute;
 use holdfast::aaa::radius::{Builder, Code};
@@ -24,7 +25,7 @@ impl Transport for Alone {
     }
 }
 
-/// A process that has read the disk.
+/// Creates a process from the state on `disk`.
 pub(super) fn open(
     now: Duration,
     disk: &SimulatedDisk,
@@ -47,7 +48,7 @@ pub(super) fn open(
 }
 
 impl World {
-    /// Lets the oldest `count` held proposals go on.
+    /// Delivers the oldest `count` held proposals to the table.
     pub fn release(&mut self, count: usize) {
         let released: Vec<_> = self.held.drain(..count.min(self.held.len())).collect();
         for proposal in released {
@@ -56,7 +57,8 @@ impl World {
         }
     }
 
-    /// The held proposals will get no verdict, as when their commit outlasts a loss of the quorum.
+    /// Makes the held proposals lose their results, as when a commit completes only after a loss of the
+    /// quorum.
     pub fn forget_held(&mut self) {
         for proposal in &mut self.held {
             if let Request::ProposeExtended(reply, _) = &mut proposal.request {
@@ -69,7 +71,7 @@ impl World {
         self.held.len()
     }
 
-    /// The process dies and another one takes its place.
+    /// Crashes the process and starts a new one.
     pub fn restart(&mut self, in_flight: InFlight) {
         let is_taken = |_: &u64, arrival: &mut Arrival| {
             matches!(arrival, Arrival::Table(_)) && !matches!(in_flight, InFlight::Late)
@@ -111,7 +113,7 @@ impl World {
         self.commit();
     }
 
-    /// A request reaches the table. The verdict on one of a dead process goes to nobody.
+    /// Delivers a request to the table. The result is discarded if the requesting process has died.
     pub(super) fn at_table(&mut self, Proposal { request, process }: Proposal) {
         match request {
             request if process == self.process => self.lns.table.handle_input(request),
@@ -137,7 +139,7 @@ impl World {
         }
     }
 
-    /// Lets the engines handle all that waits.
+    /// Runs the engines until no input is queued.
     pub(super) fn settle(&mut self) {
         self.carry_out();
         while self.lns.step() {
@@ -145,7 +147,7 @@ impl World {
         }
     }
 
-    /// An engine has handled an input. The process may die now, before or after the outputs leave.
+    /// Counts a handled input, and performs the scheduled crash before or after its outputs are sent.
     pub(super) fn input_done(&mut self) {
         let crash = self.crash.take_if(|crash| crash.after == self.steps);
         self.steps += 1;
@@ -218,7 +220,8 @@ impl World {
         }
     }
 
-    /// RADIUS accepts everybody, with an address made of the name. What no reply could make the engine grant is given to it directly.
+    /// Accepts every login, with an address derived from the user name. Authorizations that no RADIUS reply
+    /// could produce are passed to the engine directly.
     fn answer(&mut self, ids: SessionIds, taker: Taker) {
         let mut number = 0;
         self.lns.at_session(ids, |session| {

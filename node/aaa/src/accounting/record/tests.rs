@@ -102,7 +102,7 @@ fn traffic() -> Traffic {
 
 type Said = BTreeMap<u8, Vec<Vec<u8>>>;
 
-/// By attribute, its values.
+/// Encodes the request, and returns its attribute values by type.
 fn said(request: &Request) -> Said {
     said_by(&nas(), request)
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::{ACKNOWLEDGE_AT_ONCE, ACKNOWLEDGE_DELAY, ACKNOWLEDGING_MAX, Command, Sender};
 
 impl Sender {
-    /// The table's answer to [`Command::Acknowledge`]; without one they are acknowledged again.
+    /// Reports the table's result for a [`Command::Acknowledge`]. Unless it was `accepted`, the records are
+    /// acknowledged again.
     pub fn acknowledged(&mut self, now: Duration, sequences: &[u64], accepted: bool) {
         for sequence in sequences {
             if self.asked.remove(sequence) && !accepted {

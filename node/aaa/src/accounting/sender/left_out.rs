@@ -9,42 +9,42 @@ use std::time::Duration;
 
 use holdfast_cluster::table::Owed;
 
-/// How long a record is tried at servers that answer others and not it.
+/// How long a record is retried while the servers ignore it but answer other records.
 pub const LEFT_OUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// From one attempt to the next: the first, doubled up to the last.
+/// Bounds of the exponential backoff between attempts.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// Attempts in vain of which the operator is told: by then it is no accident.
+/// Number of failed attempts that triggers a warning. By then, random packet loss is unlikely.
 const ATTEMPTS_TOLD: u32 = 5;
 
-/// How often in a row a record was left out.
+/// Backoff state of a record that the servers keep ignoring.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeftOut {
     attempts: u32,
     wait: Duration,
-    /// When its next attempt is due.
+    /// When the next attempt is due.
     pub(super) until: Duration,
-    /// In all, attempts that a dead server did not answer not counted.
+    /// Total retry time, excluding attempts during which the whole group was unresponsive.
     lasted: Duration,
 }
 
-/// What has to be said of a record.
+/// A warning about a record that the servers keep ignoring.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// Which.
+    /// The ignored record.
     pub owed: Arc<Owed>,
-    /// Whose servers.
+    /// Name of the server group.
     pub group: Arc<str>,
-    /// For how long it was tried in vain.
+    /// How long the record has been retried.
     pub lasted: Duration,
-    /// Whether it will not be tried again.
+    /// Whether the record has been abandoned.
     pub given_up: bool,
 }
 
 impl LeftOut {
-    /// After one more attempt that began at `sent_at`.
+    /// Returns the state after another failed attempt, which began at `sent_at`.
     pub(super) fn after(before: Option<Self>, sent_at: Duration, now: Duration) -> Self {
         let (attempts, wait, lasted) = match before {
             None => (0, WAIT_MIN, Duration::ZERO),
@@ -62,7 +62,7 @@ impl LeftOut {
         }
     }
 
-    /// Whether somebody is to be told, and of what.
+    /// Returns a warning if the record has just reached the warning threshold or must be abandoned.
     pub(super) fn notice(&self, owed: &Arc<Owed>, group: &Arc<str>) -> Option<Notice> {
         let given_up = self.lasted >= LEFT_OUT_MAX;
         (given_up || self.attempts == ATTEMPTS_TOLD).then(|| Notice {

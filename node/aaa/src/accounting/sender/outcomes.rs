@@ -8,7 +8,7 @@ use super::left_out::LeftOut;
 use super::{Key, RETRY_MAX, RETRY_MIN, Sender, ServerGroup, Silence};
 
 impl Sender {
-    /// A server has confirmed it.
+    /// Reports that a server has confirmed the request.
     pub fn answered(&mut self, now: Duration, key: Key) {
         let Some((group, _)) = self.landed(key) else {
             return;
@@ -29,7 +29,7 @@ impl Sender {
         }
     }
 
-    /// No server of the group has confirmed it, as often as it was sent.
+    /// Reports that no server of the group has confirmed the request, despite retransmissions.
     pub fn unanswered(&mut self, now: Duration, key: Key) {
         if is_planted(Bug::AccountingSettledUnseen) {
             return self.answered(now, key);
@@ -41,7 +41,7 @@ impl Sender {
         if group.answered_at.is_some_and(|at| at > sent_at) {
             return self.left_out(now, sent_at, key);
         }
-        // What was under way together fails together: that is one failure.
+        // Requests that were in flight together time out together, so increase the backoff only once.
         let wait = match group.silent {
             Some(silence) if now < silence.until => None,
             Some(silence) => Some((silence.wait * 2).min(RETRY_MAX)),
@@ -70,10 +70,10 @@ impl Sender {
         }
     }
 
-    /// The group has answered others meanwhile.
+    /// Handles a request that timed out although the group answered other requests.
     fn left_out(&mut self, now: Duration, sent_at: Duration, key: Key) {
         let sequence = match key {
-            // Nothing else of its group is under way.
+            // An Accounting-On is sent only while no other request to its group is in flight.
             Key::On(_) => return,
             Key::Interim(number) => {
                 self.tally.interims_dropped += 1;
@@ -100,7 +100,7 @@ impl Sender {
         }
     }
 
-    /// Records whose next attempt is due.
+    /// Requeues the ignored records whose backoff has expired.
     pub(super) fn wake(&mut self, now: Duration) {
         let mut due = Vec::new();
         for group in self.groups.values_mut() {
@@ -118,7 +118,7 @@ impl Sender {
         }
     }
 
-    /// It is not wanted any more, whatever has become of it.
+    /// Reports that a request in flight was cancelled with an unknown outcome.
     pub fn cancelled(&mut self, key: Key) {
         self.landed(key);
         match key {
@@ -133,7 +133,8 @@ impl Sender {
         }
     }
 
-    /// No server will ever get it, so it leaves the table without counting as delivered.
+    /// Reports that a request can never be sent. Its record is removed from the table, but not counted as
+    /// delivered.
     pub fn discarded(&mut self, now: Duration, key: Key) {
         self.cancelled(key);
         if let Key::Owed(sequence) = key {
@@ -142,7 +143,7 @@ impl Sender {
         }
     }
 
-    /// Its group, and when it was sent.
+    /// Removes a request from the in-flight set. Returns its group and send time.
     fn landed(&mut self, key: Key) -> Option<(&mut ServerGroup, Duration)> {
         let (group, sent_at) = self.under_way.remove(&key)?;
         let group = self.groups.get_mut(&group)?;

@@ -19,13 +19,13 @@ enum Step {
     Open(u16),
     Close(u16),
     Interim(u16),
-    /// The next request under way somewhere arrives (or not), and its answer does (or not).
+    /// Completes one request in flight. The request or its reply may be lost.
     Deliver {
         which: usize,
         arrives: bool,
         returns: bool,
     },
-    /// The group of a session goes to another node, whose predecessor may have died.
+    /// Moves a tunnel group to another node. If `dies` is set, the former owner crashes.
     Move {
         group: Group,
         to: usize,
@@ -52,7 +52,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..300)
 }
 
-/// A session, its name and how far it is.
+/// A simulated session: its generation, state and byte counter.
 #[derive(Clone, Debug, Default)]
 struct Call {
     life: u32,
@@ -76,7 +76,8 @@ struct World {
     calls: Vec<Call>,
     flights: Vec<Flight>,
     asked: VecDeque<(usize, Vec<u64>)>,
-    /// What the server heard: by session, kind and octets in order.
+    /// The requests that the server received for each session, in order: kind, sequence number and byte
+    /// count.
     heard: BTreeMap<String, Vec<(char, u64, u64)>>,
     moved: bool,
 }
@@ -108,7 +109,7 @@ impl World {
         let owner = self.owner_of(session);
         self.nodes[owner].owe(self.now, &record, Some("isp"));
         if kind == AccountingKind::Stop {
-            // As the table keeps it, the first word counts.
+            // As in the real table, the first counters stored for a Stop are final.
             let told = traffic(self.calls[usize::from(session)].octets);
             let mut record = Owed::clone(&record);
             record.traffic = Some(told);
@@ -229,7 +230,7 @@ impl World {
         }
     }
 
-    /// The server is well and everything arrives.
+    /// Closes all sessions, and runs without loss until every record is delivered.
     fn settle(&mut self) {
         for session in 0..SESSIONS {
             self.step(Step::Close(session));

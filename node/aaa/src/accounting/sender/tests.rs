@@ -64,7 +64,7 @@ pub(super) fn interim(name: &str, input_octets: u64) -> Interim {
     }
 }
 
-/// What it sends now.
+/// Polls the sender, and returns the keys of the requests that it sends.
 fn sent(sender: &mut Sender, now: Duration) -> Vec<Key> {
     let commands = std::iter::from_fn(|| sender.poll_output(now));
     commands
@@ -319,7 +319,7 @@ fn another_owner_has_the_rest() {
     sender.unanswered(ms(1), Key::Owed(2));
     sender.answered(ms(2), Key::Owed(1));
     assert_eq!(acknowledges(&mut sender, ms(202)), [1]);
-    // And back while a copy is under way.
+    // The tunnel moves away and returns while its request is in flight.
     sender.owe(ms(300), &start(3, "c"), GROUP);
     assert_eq!(sent(&mut sender, ms(300)), [Key::Owed(3)]);
     sender.retain(|_| false);
@@ -376,7 +376,7 @@ fn many_records_are_acknowledged_in_parts() {
     assert_eq!(parts, [1_024, 1_024, 452]);
 }
 
-/// The record 1 is left unanswered at `now`, while `other` is answered.
+/// Sends records 1 and `other` at `now`. The server answers `other`, and record 1 times out.
 fn leave_out(sender: &mut Sender, now: Duration, other: u64) {
     sender.owe(now, &start(other, "other"), GROUP);
     assert_eq!(sent(sender, now), [Key::Owed(1), Key::Owed(other)]);
@@ -406,7 +406,7 @@ fn a_record_that_a_living_server_drops_holds_up_its_own_session_alone() {
     assert_eq!(sender.poll_timeout(), Some(ms(30_202)), "to acknowledge");
     sender.poll_output(ms(30_202));
     assert_eq!(sender.poll_timeout(), Some(ms(31_000)));
-    // The next waits are longer, and it may be answered after all.
+    // The backoff grows, and a later attempt can still succeed.
     leave_out(&mut sender, ms(31_000), 12);
     assert_eq!(sender.poll_timeout(), Some(ms(63_000)));
     assert_eq!(sent(&mut sender, ms(63_000)), [Key::Owed(1)]);
@@ -452,7 +452,7 @@ fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
     assert!(sequences.contains(&1));
 }
 
-/// A server that answers nothing is no reason to give anything up.
+/// The one-day limit does not run while the server is completely unresponsive.
 #[test]
 fn a_dead_server_loses_nothing() {
     let mut sender = Sender::default();

@@ -70,7 +70,7 @@ fn what_lies_in_a_removed_prefix_is_kept_reported_and_never_given_again() {
         (left(&pools), pools.holder(address("10.5.0.0"))),
         ((2, 2), Some("a"))
     );
-    // Another reload does not forget it.
+    // The removed prefix is still tracked after a second reload.
     pools.configure(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[]);
     pools.release(T(1), 0, address("10.5.0.0"), key(1));
     assert_eq!(left(&pools), (1, 1));
@@ -95,7 +95,8 @@ fn what_lies_in_a_removed_prefix_is_kept_reported_and_never_given_again() {
     );
 }
 
-/// S-153: an address that is in use is kept by its session, or goes to the new one with the session table's consent.
+/// S-153: an address in use either stays with its session, or moves to the new session once the session table
+/// accepts that.
 #[test]
 fn s_153_who_gives_way_is_the_policys_choice() {
     use AddressConflict::{Refuse, Replace, ReplaceSameUser};
@@ -108,7 +109,7 @@ fn s_153_who_gives_way_is_the_policys_choice() {
         (Replace, "bob", 2, true),
         (Refuse, "ada", 2, false),
         (Refuse, "bob", 2, false),
-        // The same session negotiates anew.
+        // The same session renegotiates.
         (Refuse, "ada", 1, true),
         (Refuse, "Ada", 1, true),
     ] {
@@ -122,7 +123,7 @@ fn s_153_who_gives_way_is_the_policys_choice() {
         };
         let outcome = pools.reserve_fixed(T(1), at, claim);
         assert_eq!(outcome.is_ok(), gets, "{conflict:?}, {user}, session {session}");
-        // Whatever was said, it is hers until the table has decided.
+        // In every case, Ada keeps the address until the table has decided.
         assert_eq!(pools.holder(at), Some("ada"));
     }
 }
@@ -143,7 +144,8 @@ fn addresses_that_end_in_0_or_255_go_last_or_never() {
     assert!(reserve_from(&mut pools, None, "late").is_err());
     assert_eq!(pools.status(T(0))[0].size, 509);
 
-    // Whoever has one keeps it when that changes, and gets another one next time.
+    // After `skip_0_and_255` is enabled, a user keeps such an address, but gets a different one at the next
+    // login.
     let mut pools = Pools::new(&[config(false)], &[]);
     pools.confirm(odd[0], "ada", key(1));
     pools.configure(&[config(true)], &[]);

@@ -1,5 +1,5 @@
-//! A reply that arrived but failed verification. Its server is reachable, so the remedy differs from that for a
-//! timeout.
+//! Describes a RADIUS reply that arrived but failed verification. The server is reachable, so the operator
+//! needs a different fix than for a timeout.
 
 use std::fmt;
 use std::net::SocketAddr;

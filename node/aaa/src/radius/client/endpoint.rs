@@ -13,54 +13,54 @@ use crate::config::Requirement;
 use crate::radius::authenticator;
 use crate::radius::{Code, Packet, Unverified, verify_reply};
 
-/// Names an endpoint towards the sockets; never used again.
+/// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EndpointId(pub u32);
 
-/// For whom an identifier is in use.
+/// The kind of packet that a RADIUS identifier is allocated to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
-    /// For an exchange, by its token.
+    /// A request, identified by its token.
     Exchange(u64),
     Probe,
-    /// For the two kinds of check in [`super::reach`].
+    /// This and the next variant are the reachability checks of [`super::reach`].
     StatusCheck,
     LoginCheck,
 }
 
-/// An identifier in use.
+/// A sent packet that awaits its reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     pub(super) by: Use,
-    /// What the reply is checked with.
+    /// The Request Authenticator, which is needed to verify the reply.
     pub(super) authenticator: [u8; 16],
     pub(super) sent_at: Duration,
 }
 
-/// What was sent to a server and heard of it.
+/// Packet counters of one server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Packets for the first time.
+    /// First transmissions.
     pub sent: u64,
-    /// Packets again.
+    /// Retransmissions.
     pub retransmitted: u64,
     /// Access-Accepts and Accounting-Responses.
     pub accepted: u64,
     /// Access-Rejects and Challenges.
     pub rejected: u64,
-    /// Waits in vain.
+    /// Transmissions that timed out.
     pub timeouts: u64,
-    /// Replies that do not prove who sent them.
+    /// Replies that failed verification.
     pub unverified: u64,
-    /// Replies to nothing that is under way.
+    /// Replies that match no outstanding packet.
     pub unknown: u64,
     /// Status-Server packets and other checks sent.
     pub probes: u64,
-    /// From the last transmission to the reply, of the newest one.
+    /// Latency of the latest reply, measured from the request's last transmission.
     pub last_wait: Duration,
 }
 
-/// See the module.
+/// The client's state for one server and one purpose.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) settings: EndpointSettings,
@@ -69,25 +69,25 @@ pub(super) struct Endpoint {
     pub(super) open: BTreeMap<Slot, Open>,
     slots: Slots,
     heard_at: Option<Duration>,
-    /// When it was last given a question.
+    /// When the last new request was sent to the server.
     pub(super) asked_at: Duration,
     silent: u32,
-    /// It has signed a reply with Message-Authenticator.
+    /// Whether the server has ever signed a reply with Message-Authenticator.
     signs: bool,
-    /// Its last reply, if that failed verification.
+    /// The server's last reply, if it failed verification.
     pub(super) discarded: Option<super::Discarded>,
-    /// The Status-Server packet under way.
+    /// The outstanding Status-Server probe for dead server detection.
     pub(super) probe: Option<Slot>,
     pub(super) probe_at: Option<Duration>,
-    /// The same of the watchdog of its connection.
+    /// The outstanding Status-Server probe of the TLS connection watchdog.
     pub(super) ping: Option<Slot>,
     pub(super) watch_at: Option<Duration>,
     /// The unanswered checks, oldest first.
     pub(super) checks: VecDeque<Slot>,
     pub(super) window: Window,
-    /// Questions for which it has no room now, by their tokens.
+    /// Tokens of the requests that are queued until the server has capacity.
     pub(super) waiting: Turns,
-    /// Turns of servers of one priority.
+    /// Number of requests sent, used for round-robin among servers of equal priority.
     pub(super) turns: u64,
 }
 
@@ -115,24 +115,24 @@ impl Endpoint {
         }
     }
 
-    /// Whether it may be given one more request.
+    /// Returns whether another request may be sent to the server.
     pub(super) fn has_room(&self) -> bool {
         self.window.has_room() && self.slots.has_free()
     }
 
-    /// An identifier for a new packet; `None` if all are in use.
+    /// Allocates an identifier for a new packet. Returns `None` if all are in use.
     pub(super) fn take_slot(&mut self) -> Option<Slot> {
         self.slots.take()
     }
 
-    /// A reply to it is no longer waited for.
+    /// Stops waiting for a packet's reply, and frees its identifier.
     pub(super) fn release(&mut self, slot: Slot) {
         if self.open.remove(&slot).is_some() {
             self.slots.give_back(slot);
         }
     }
 
-    /// Gives up all but the newest `count` checks.
+    /// Abandons all but the newest `count` checks.
     pub(super) fn keep_checks(&mut self, count: usize) {
         while self.checks.len() > count
             && let Some(slot) = self.checks.pop_front()
@@ -141,7 +141,7 @@ impl Endpoint {
         }
     }
 
-    /// The request that a packet on this socket claims to answer.
+    /// Returns the token of the request whose identifier matches this unverified reply.
     pub(super) fn token_of(&self, socket: u16, octets: &[u8]) -> Option<u64> {
         let id = *octets.get(1)?;
         match self.open.get(&Slot { socket, id })?.by {
@@ -150,12 +150,12 @@ impl Endpoint {
         }
     }
 
-    /// It could not be used after all.
+    /// Frees an identifier for which no packet was sent.
     pub(super) fn give_back(&mut self, slot: Slot) {
         self.slots.give_back(slot);
     }
 
-    /// Goes over to another state. Gives the one before, if it was another kind.
+    /// Updates the server's health. Returns the previous state if the variant has changed.
     pub(super) fn note(&mut self, event: Event, now: Duration) -> Option<Health> {
         let dead_time = match self.settings.status_interval {
             Some(_) => None,
@@ -166,7 +166,8 @@ impl Endpoint {
         (before.name() != self.health.name()).then_some(before)
     }
 
-    /// A wait for the reply to a packet ended. It is the server's silence only if nothing else was heard of it meanwhile.
+    /// Handles a packet's timeout. It counts against the server's health only if the server has sent no other
+    /// reply in the meantime.
     pub(super) fn on_timeout(&mut self, slot: Slot) -> Event {
         self.counts.timeouts += 1;
         self.window.on_silence();
@@ -177,12 +178,12 @@ impl Endpoint {
         Event::TimedOut { silent: self.silent }
     }
 
-    /// Whether anything was heard of it since then.
+    /// Returns whether the server has sent a valid reply since `then`.
     pub(super) fn heard_since(&self, then: Duration) -> bool {
         self.heard_at.is_some_and(|at| at >= then)
     }
 
-    /// Checks a reply on `socket`. What proves nothing is counted, and nothing else changes (S-150).
+    /// Verifies a reply on `socket`. An invalid reply is only counted, and changes no other state (S-150).
     pub(super) fn verify<'a>(
         &mut self,
         now: Duration,
@@ -200,7 +201,8 @@ impl Endpoint {
         let probe = open.by == Use::Probe;
         let is_check = matches!(open.by, Use::StatusCheck | Use::LoginCheck);
         let required = match self.settings.message_authenticator {
-            // Accounting is signed itself, and a probe's answer lets nobody in.
+            // Accounting packets are signed by their authenticator, and the reply to a probe grants no
+            // access.
             _ if probe || is_check || self.settings.purpose == Purpose::Accounting => false,
             Requirement::Yes => true,
             Requirement::Auto => self.signs,
@@ -239,7 +241,8 @@ impl Endpoint {
     }
 }
 
-/// Whether a reply of this code answers what was asked. A probe is answered in either way (RFC 5997 §3).
+/// Returns whether `code` is a valid reply for this purpose. A probe may get either an Access-Accept or an
+/// Accounting-Response (RFC 5997 §3).
 fn is_answer(code: Code, purpose: Purpose, probe: bool) -> bool {
     match purpose {
         _ if probe => matches!(code, Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE),

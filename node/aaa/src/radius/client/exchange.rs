@@ -9,10 +9,11 @@ use super::slots::Slot;
 use super::{Ask, Client, Discarded, LONGEST_WAIT, Output, Random, Timer};
 use crate::config::Transport;
 
-/// From one connection that is refused to the next, where there is no other server: it may be starting.
+/// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
+/// starting up.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// With one server.
+/// The transmissions of a request to one server.
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) endpoint: EndpointId,
@@ -21,33 +22,33 @@ pub(super) struct Attempt {
     first_sent: Duration,
     wait: Duration,
     tries_left: u32,
-    /// Its connection is gone.
+    /// Whether the attempt's TLS connection has closed.
     pub(super) is_lost: bool,
-    /// The server is given one less as long as it has this.
+    /// Whether the attempt occupies a place in the server's window.
     pub(super) takes_room: bool,
 }
 
-/// See the module.
+/// A pending request with all its attempts.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) ask: Ask,
     pub(super) deadline: Duration,
-    /// How long it waits for room, at whichever server.
+    /// Deadline for waiting in any server's queue.
     pub(super) waits_until: Option<Duration>,
-    /// The server that has no room for it now.
+    /// The server in whose queue the request is waiting.
     pub(super) waits_at: Option<EndpointId>,
-    /// The last one is the active one; replies to the others count as well.
+    /// The last attempt is the active one, but replies to earlier attempts are accepted too.
     pub(super) attempts: Vec<Attempt>,
-    /// Servers of this round.
+    /// The servers already tried in the current round.
     tried: Vec<EndpointId>,
     pub(super) timer: Duration,
-    /// The end of the wait for the active one; the timer is sooner where patience ends before.
+    /// When the active attempt times out. `timer` is earlier if the overall deadline comes first.
     wait_ends: Duration,
     /// The last reply that failed verification.
     pub(super) discarded: Option<Discarded>,
 }
 
-/// Which server is asked first: a class, then a place within it.
+/// Sort key for server selection, lowest first: the health class, and then the order within that class.
 type Rank = (u8, usize, u64, u64);
 
 impl Exchange {
@@ -70,7 +71,7 @@ impl Exchange {
     }
 }
 
-/// Whether a server may be asked this.
+/// Returns whether a server has the request's purpose and belongs to one of its groups.
 pub(super) fn serves(ask: &Ask, endpoint: &Endpoint) -> bool {
     let settings = &endpoint.settings;
     settings.purpose == ask.purpose && ask.groups.iter().any(|group| **group == *settings.group)
@@ -88,7 +89,7 @@ fn rank(now: Duration, ask: &Ask, endpoint: &Endpoint) -> Rank {
     match endpoint.health {
         Health::Alive => in_order(0),
         health @ Health::Dead { .. } if health.may_be_tried(now, dead_time) => in_order(0),
-        // One question finds out whether it is back, as with a dead one.
+        // As with a dead server, one request tests whether the server has recovered.
         Health::Suspect if dead_time.is_some_and(|time| now >= endpoint.asked_at + time) => in_order(0),
         Health::Suspect => in_order(1),
         Health::Dead { since } | Health::Trial { since } => {
@@ -159,7 +160,7 @@ impl Client {
         self.outputs.push_back(Output::Unanswered { token, discarded });
     }
 
-    /// Nobody waits for the answer any more.
+    /// Drops a request whose caller no longer waits for the reply.
     pub(super) fn drop_unwanted(&mut self, token: u64) {
         self.forget(token);
         self.outputs.push_back(Output::Unwanted { token });
@@ -195,8 +196,9 @@ impl Client {
         self.set_exchange_timer(token, now + jittered(wait, random));
     }
 
-    /// Asks the best server that was not asked in this round; after all of them, a new round. Where the best have no room it waits for one
-    /// of them: servers of a lower priority are for when those before them do not answer.
+    /// Sends a request to the best server not yet tried in this round, and starts a new round after the last
+    /// server. If the best servers are busy, the request is queued, because servers of lower priority are
+    /// only for failover.
     pub(super) fn next_attempt(&mut self, now: Duration, random: Random<'_>, token: u64) {
         self.make_room(token);
         let Some(exchange) = self.exchanges.get_mut(&token) else {
@@ -210,7 +212,7 @@ impl Client {
             .collect();
         candidates.sort_unstable();
         if candidates.is_empty() {
-            // A reload has taken the last one away.
+            // A reload has removed the request's last server.
             return self.give_up(token);
         }
         if candidates.iter().all(|(_, id)| exchange.tried.contains(id)) {
@@ -265,7 +267,8 @@ impl Client {
         endpoint.asked_at = now;
         let octets: Arc<[u8]> = octets.into();
         let is_alive = matches!(endpoint.health, Health::Alive | Health::Suspect);
-        // Over TLS nothing is sent again on one connection (RFC 6613 §2.6.1): all its waits are one. A dead server gets one chance.
+        // A request is never retransmitted on a TLS connection (RFC 6613 §2.6.1), so its timeouts are
+        // combined into one. A dead server gets a single transmission.
         let (tries, wait) = match (&endpoint.settings.transport, is_alive) {
             (Transport::Udp, true) => (endpoint.settings.tries, endpoint.settings.timeout),
             (Transport::Udp | Transport::Tls(_), false) => (1, endpoint.settings.timeout),
@@ -297,7 +300,8 @@ impl Client {
     }
 }
 
-/// A tenth more or less (RFC 5080 §2.2.1), lest all come at once.
+/// Adds up to 10 % of jitter in either direction (RFC 5080 §2.2.1), so that retransmissions do not
+/// synchronize.
 fn jittered(wait: Duration, random: Random<'_>) -> Duration {
     let [octet, ..] = random();
     wait.mul_f64(0.9 + 0.2 * f64::from(octet) / 255.0)

@@ -9,46 +9,47 @@
 
 use std::time::Duration;
 
-/// Waits without any answer after which a server is suspect.
+/// Number of consecutive timeouts after which a server is suspect.
 pub const SILENT_WAITS: u32 = 3;
 
-/// See the module.
+/// Whether a RADIUS server is responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// As far as we know.
+    /// No failure has been detected.
     Alive,
-    /// Some waits were in vain.
+    /// Several consecutive transmissions have timed out.
     Suspect,
-    /// Since then, or since it was last found so.
+    /// All transmissions of a request have timed out.
     Dead {
-        /// By the caller's clock.
+        /// When the server was last found dead, on the caller's clock.
         since: Duration,
     },
-    /// Since its death. A real request tells whether it lives again.
+    /// The dead time has passed, and one real request is testing whether the server has recovered.
     Trial {
-        /// By the caller's clock.
+        /// When the server was last found dead, on the caller's clock.
         since: Duration,
     },
 }
 
-/// What happened.
+/// An event that can change a server's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A reply that proves who sent it.
+    /// A verified reply has arrived.
     Answered,
-    /// No answer in time, `silent` times since the last one.
+    /// A transmission has timed out.
     TimedOut {
-        /// 1 at least.
+        /// Number of timeouts since the last reply, at least 1.
         silent: u32,
     },
-    /// A request is given up with it, and nothing was heard of it since that was first sent.
+    /// A request has used up its transmissions, and the server has sent no reply at all since the first one.
     Exhausted,
-    /// A real request goes out to it.
+    /// A real request, not a probe, is sent to the server.
     Asked,
 }
 
 impl Health {
-    /// The state after an event. `dead_time` is how long a dead server is left alone; `None`: until a probe is answered.
+    /// Returns the state after an event. A dead server is skipped for `dead_time` or, with `None`, until it
+    /// answers a probe.
     #[must_use]
     pub fn after(self, event: Event, now: Duration, dead_time: Option<Duration>) -> Self {
         let dead = Self::Dead { since: now };
@@ -68,7 +69,7 @@ impl Health {
         }
     }
 
-    /// Whether a dead server's time is over.
+    /// Returns whether the server is dead and its dead time has passed.
     pub fn may_be_tried(self, now: Duration, dead_time: Option<Duration>) -> bool {
         match (self, dead_time) {
             (Self::Dead { since }, Some(dead_time)) => now >= since + dead_time,
@@ -76,7 +77,7 @@ impl Health {
         }
     }
 
-    /// In words.
+    /// Returns the state's name for logs and status output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Alive => "alive",

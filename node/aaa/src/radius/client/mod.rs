@@ -1,11 +1,11 @@
 //! The RADIUS client, without I/O: identifiers, retransmission, server failover and dead server detection
 //! (RFC 2865 §2.5, RFC 5080 §2.2, RFC 5997).
 //!
-//! A request goes to the best server of its server groups, is retransmitted unchanged at growing intervals, and then
-//! goes to the next server. All identifiers that it has used stay reserved until the first valid reply decides it
-//! (S-152). After the last server, the request starts another round, until its overall timeout expires. The client
-//! prefers alive servers, by group and priority and then round-robin; next suspect servers; and last the server that
-//! has been dead longest.
+//! A request goes to the best server of its server groups, is retransmitted unchanged at growing intervals,
+//! and then goes to the next server. All identifiers that it has used stay reserved until the first valid
+//! reply completes it (S-152). After the last server, the request starts another round, until its overall
+//! timeout expires. The client prefers alive servers, by group and priority and then round-robin; next
+//! suspect servers; and last the server that has been dead longest.
 //!
 //! ```text
 //!   ask ------> Exchange --Send--> socket .......> server
@@ -44,30 +44,32 @@ use endpoint::{Endpoint, Use};
 use exchange::Exchange;
 use health::Event;
 
-/// Requests under way; more are refused at once.
+/// Maximum pending requests. Further requests fail immediately.
 pub const EXCHANGES_MAX: usize = 65_536;
-/// The longest wait for a reply before it is sent again (MRT of RFC 5080 §2.2.1).
+/// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
 const LONGEST_WAIT: Duration = Duration::from_secs(16);
 
-/// Sixteen octets that nobody can foresee.
+/// A source of 16 unpredictable bytes per call.
 pub type Random<'a> = &'a mut dyn FnMut() -> [u8; 16];
 
-/// A question.
+/// A request for the RADIUS client to send.
 #[derive(Clone, Debug)]
 pub struct Ask {
-    /// Names it in the answer. Asking the same again under the same token joins what is under way; asking something else takes its place.
+    /// Identifies the request in its outcome. An identical request with the same token joins the pending one,
+    /// and a different request replaces it.
     pub token: u64,
-    /// Groups of servers, the first one first.
+    /// Server groups in order of preference.
     pub groups: Vec<Arc<str>>,
-    /// What is asked for.
+    /// Authentication or accounting.
     pub purpose: Purpose,
-    /// What is asked.
+    /// The packet's attributes.
     pub content: Content,
-    /// How long an answer is of use.
+    /// Overall timeout, across all servers and retransmissions.
     pub patience: Duration,
-    /// Gone once nobody waits for the answer any more; `None`: somebody does.
+    /// The request is cancelled when the caller drops the last strong reference. With `None`, it is never
+    /// cancelled.
     pub wanted: Option<Weak<()>>,
-    /// Where the call comes from: where a server has no room, LACs take turns.
+    /// The LAC that the call came from. When a server is busy, queued requests are served round-robin by LAC.
     pub lac: Option<IpAddr>,
 }
 
@@ -78,108 +80,110 @@ impl Ask {
     }
 }
 
-/// Why a question was not taken.
+/// Why the client did not accept a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// [`EXCHANGES_MAX`] are under way.
+    /// [`EXCHANGES_MAX`] requests are already pending.
     #[error("{EXCHANGES_MAX} RADIUS requests are already in progress")]
     TooMany,
-    /// No server of these groups is asked for this.
+    /// The server groups have no server for this purpose.
     #[error("no RADIUS server is configured for this request")]
     NoServer,
-    /// It does not fit into a packet.
+    /// The attributes do not fit into a packet.
     #[error(transparent)]
     TooLong(#[from] TooLong),
 }
 
-/// What is to be done, in order.
+/// An action or event that the caller must handle, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this to the server from this one of its sockets.
+    /// Send a packet to a server.
     Send {
-        /// To whom.
+        /// The destination server.
         endpoint: EndpointId,
-        /// From which of its sockets, 0 and up; it is opened for the first packet.
+        /// Number of the local socket for this server, starting at 0. The caller opens it for the first
+        /// packet.
         socket: u16,
-        /// What.
+        /// The packet.
         octets: Arc<[u8]>,
     },
-    /// A reply that was verified.
+    /// A request has received a verified reply.
     Answered {
-        /// To what.
+        /// The request's token.
         token: u64,
-        /// Whose.
+        /// The group of the server that replied.
         group: String,
-        /// Whose.
+        /// The address of the server that replied.
         server: String,
         /// The packet.
         reply: Vec<u8>,
     },
     /// No valid reply came in time.
     Unanswered {
-        /// What.
+        /// The request's token.
         token: u64,
-        /// The last reply that came but failed verification; `None`: there was no reply at all.
+        /// The last reply that failed verification, or `None` if there was no reply at all.
         discarded: Option<Discarded>,
     },
-    /// It was not asked, or not again: nobody waits for the answer any more.
+    /// A request was dropped because its caller no longer waits for the reply.
     Unwanted {
-        /// What.
+        /// The request's token.
         token: u64,
     },
-    /// A server goes from one state to another.
+    /// A server's health has changed.
     Changed {
-        /// Whose.
+        /// The server's group.
         group: String,
-        /// Whose.
+        /// The server's address.
         server: String,
-        /// Asked for what.
+        /// Authentication or accounting.
         purpose: Purpose,
-        /// Before.
+        /// The previous state.
         from: Health,
-        /// Now.
+        /// The new state.
         to: Health,
-        /// Set if the server's last reply failed verification: it is reachable, whatever its state.
+        /// Set if the server's last reply failed verification, which shows that the server is reachable
+        /// despite its state.
         discarded: Option<Discarded>,
     },
     /// A reply was dropped.
     Dropped {
-        /// Whose it seems to be.
+        /// The server that the reply appears to come from.
         server: String,
-        /// Why.
+        /// The check that failed.
         why: Unverified,
     },
-    /// A question waits: its server has as many as it can take.
+    /// A request was queued because its server has the maximum number of requests in flight.
     NoRoom,
-    /// A connection hangs: close it. The next packet makes another.
+    /// Close an unresponsive TLS connection. The next packet opens a new one.
     Redial {
-        /// To whom.
+        /// The connection's server.
         endpoint: EndpointId,
-        /// Which.
+        /// The connection's socket number.
         socket: u16,
     },
-    /// The endpoint is gone: close its sockets.
+    /// Close the sockets of a server that was removed from the configuration.
     Close(EndpointId),
 }
 
-/// One server as it is shown.
+/// The status of one server, as reported to the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerState {
-    /// Of its group.
+    /// Name of the server group.
     pub group: String,
-    /// Where.
+    /// The server's address and port.
     pub address: String,
-    /// For what.
+    /// Authentication or accounting.
     pub purpose: Purpose,
-    /// Whether it answers.
+    /// Whether the server is responding.
     pub health: Health,
-    /// Requests and probes under way.
+    /// Number of requests and probes in flight.
     pub outstanding: usize,
-    /// What was sent and heard.
+    /// Packet counters.
     pub counts: Counts,
 }
 
-/// See the module.
+/// The RADIUS client's state machine, with all servers and pending requests.
 #[derive(Debug, Default)]
 pub struct Client {
     nas: NasIdentity,
@@ -193,9 +197,9 @@ pub struct Client {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// Who waits for this server can have some room.
+    /// The server has capacity again, so send its queued requests.
     Room(EndpointId),
-    /// It is alive or not, unlike before.
+    /// The server's health has changed, so redistribute its queued requests.
     Health(EndpointId),
     Exchange(u64),
     Probe(EndpointId),
@@ -203,7 +207,8 @@ enum Timer {
 }
 
 impl Client {
-    /// Goes over to other servers. One that stays as it was keeps its state; requests under way with one that goes are asked elsewhere.
+    /// Applies new server settings. An unchanged server keeps its state. Requests pending at a removed server
+    /// move to other servers.
     pub fn configure(&mut self, now: Duration, settings: Settings) {
         self.nas = settings.nas;
         let mut old: Vec<EndpointId> = self.endpoints.keys().copied().collect();
@@ -252,7 +257,7 @@ impl Client {
         self.outputs.push_back(Output::Close(gone));
     }
 
-    /// Takes a question. The answer comes as [`Output::Answered`] or [`Output::Unanswered`].
+    /// Submits a request. The result is reported as [`Output::Answered`] or [`Output::Unanswered`].
     pub fn ask(&mut self, now: Duration, random: Random<'_>, ask: Ask) -> Result<(), AskError> {
         if let Some(known) = self.exchanges.get_mut(&ask.token) {
             if known.ask.purpose == ask.purpose && known.ask.content.is_same(&ask.content) {
@@ -268,7 +273,7 @@ impl Client {
         if !self.endpoints.values().any(serves) {
             return Err(AskError::NoServer);
         }
-        // Whether it fits does not depend on the server.
+        // Check the size with a dummy secret, because the size does not depend on the server.
         ask.content.encode(0, b"any", [0; 16])?;
         let token = ask.token;
         self.exchanges.insert(token, Exchange::new(now, ask));
@@ -276,7 +281,7 @@ impl Client {
         Ok(())
     }
 
-    /// The answer is of no use any more.
+    /// Cancels a request and frees its identifiers.
     pub fn forget(&mut self, token: u64) {
         self.make_room(token);
         let Some(exchange) = self.exchanges.remove(&token) else {
@@ -291,7 +296,7 @@ impl Client {
         }
     }
 
-    /// A datagram came to one of a server's sockets.
+    /// Handles a packet received on one of a server's sockets.
     pub fn handle_reply(&mut self, now: Duration, id: EndpointId, socket: u16, octets: &[u8]) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
@@ -343,7 +348,7 @@ impl Client {
         self.note(now, id, Event::Answered);
     }
 
-    /// The connection of a socket over TLS broke, or could not be made: what was asked there is asked elsewhere.
+    /// Handles a TLS connection that broke or could not be established. Its pending requests fail over.
     pub fn handle_disconnected(&mut self, now: Duration, id: EndpointId, socket: u16) {
         let Some(endpoint) = self.endpoints.get(&id) else {
             return;
@@ -362,7 +367,7 @@ impl Client {
         }
     }
 
-    /// What a question has asked on this connection will not be answered; its identifiers are free.
+    /// Marks a request's attempts on this connection as lost, and frees their identifiers.
     fn lose(&mut self, now: Duration, token: u64, id: EndpointId, socket: u16) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
@@ -384,7 +389,7 @@ impl Client {
         }
     }
 
-    /// Lets time pass.
+    /// Runs all timers that have expired by `now`.
     pub fn handle_timeout(&mut self, now: Duration, random: Random<'_>) {
         while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, timer));
@@ -398,32 +403,32 @@ impl Client {
         }
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// The next thing to do.
+    /// Returns the next action or event for the caller.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// The last reply that failed verification, of a request that is still under way.
+    /// Returns why the last reply to a pending request failed verification.
     pub fn discarded(&self, token: u64) -> Option<Discarded> {
         self.exchanges.get(&token)?.discarded
     }
 
-    /// Requests under way.
+    /// Returns the number of pending requests.
     pub fn under_way(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// What a socket of this endpoint is connected to; `None` if it is gone.
+    /// Returns the settings of an endpoint, or `None` if it has been removed.
     pub fn endpoint(&self, id: EndpointId) -> Option<&EndpointSettings> {
         self.endpoints.get(&id).map(|endpoint| &endpoint.settings)
     }
 
-    /// All servers.
+    /// Returns the status of all servers.
     pub fn servers(&self) -> Vec<ServerState> {
         let state = |endpoint: &Endpoint| ServerState {
             group: endpoint.settings.group.clone(),

@@ -10,7 +10,7 @@ use super::{Client, Output, Random, Timer};
 use crate::radius::request::Content;
 
 impl Client {
-    /// The state of a server has changed.
+    /// Starts or stops probing a server after its health has changed.
     pub(super) fn plan_probe(&mut self, now: Duration, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
@@ -28,7 +28,7 @@ impl Client {
             }
             (Health::Alive, None) | (_, Some(_)) => {}
             (Health::Suspect | Health::Dead { .. } | Health::Trial { .. }, None) => {
-                // The request that found it so has just been sent again: leave it some time.
+                // Delay the first probe, because the request that timed out has just been retransmitted.
                 let at = now + interval.min(FIRST_PROBE);
                 endpoint.probe_at = Some(at);
                 self.timers.insert((at, Timer::Probe(id)));
@@ -82,5 +82,5 @@ impl Client {
     }
 }
 
-/// The first probe follows the loss of trust after this long.
+/// Delay between a server becoming suspect or dead and the first probe.
 const FIRST_PROBE: Duration = Duration::from_secs(1);

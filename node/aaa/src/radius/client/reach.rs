@@ -14,9 +14,9 @@ use super::health::{Event, Health};
 use super::{Client, EndpointSettings, Output, Purpose, Random};
 use crate::radius::request::Content;
 
-/// A request or a check counts as unanswered after this long.
+/// A request or a check is considered unanswered after this long.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// An unanswered request is a reason for checks for this long.
+/// An unanswered request triggers checks for this long.
 const SUSPICION: Duration = Duration::from_secs(60);
 /// The interval between checks, which becomes longer after [`SLOW_AFTER`].
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 const SLOW_AFTER: Duration = Duration::from_secs(30);
 /// A longer gap between two checks, or between two replies, ends their series.
 pub const GAP_MAX: Duration = Duration::from_secs(5);
-/// Status-Server gets this much time before Access-Requests are sent too.
+/// If Status-Server gets no reply for this long, Access-Requests are sent as checks too.
 const LOGINS_AFTER: Duration = Duration::from_secs(3);
 /// Checks per server whose replies are still accepted. A new check replaces the oldest.
 const OPEN_CHECKS: usize = 16;
@@ -42,17 +42,17 @@ pub struct Service {
 pub struct Reach {
     /// A recent request has timed out, and no reply of any kind has arrived since it was sent.
     pub is_suspect: bool,
-    /// In addition, no server of the group is alive.
+    /// The service is suspect, and no server of the group is alive.
     pub is_failing: bool,
-    /// The first check since the last reply of any kind.
+    /// Age of the first check sent since the last reply of any kind.
     pub silent_since: Option<Duration>,
-    /// The first and the last reply in the latest series of answered checks.
+    /// Ages of the first and the last reply in the latest series of answered checks.
     pub checks_answered: Option<(Duration, Duration)>,
-    /// The last reply to a real request.
+    /// Age of the last reply to a real request.
     pub request_answered: Option<Duration>,
 }
 
-/// The points in time behind a [`Reach`].
+/// The timestamps from which a [`Reach`] is computed.
 #[derive(Debug, Default)]
 pub(super) struct Measurement {
     /// The first and the last request since the last reply.
@@ -90,7 +90,7 @@ impl Measurement {
         self.end_silence();
     }
 
-    /// Returns when the silence began.
+    /// Clears the unanswered state after a reply. Returns when the first unanswered check was sent.
     fn end_silence(&mut self) -> Option<Duration> {
         self.unanswered = None;
         self.series.as_mut()?.silent_since.take()
@@ -144,7 +144,7 @@ impl Measurement {
 }
 
 impl Client {
-    /// The results for every configured service.
+    /// Returns the reachability of every configured service.
     pub fn reach(&self, now: Duration) -> BTreeMap<Service, Reach> {
         let alive = self
             .endpoints
@@ -222,7 +222,8 @@ impl Client {
             series.answered.take_if(|(_, last)| now > *last + GAP_MAX);
             series.answered.get_or_insert((now, now)).1 = now;
         }
-        // A server with a hung database answers checks all along, so only the end of a silence revives a server.
+        // A server with a hung database keeps answering checks. A check reply therefore marks a server alive
+        // only after a period of unanswered checks.
         if silent_since.is_some_and(|since| now > since + GAP_MAX) {
             self.note(now, id, Event::Answered);
         }

@@ -6,16 +6,16 @@ use std::time::Duration;
 use crate::config::{Config, RadiusConfig, Requirement, Secret, Transport};
 use crate::radius::request::NasIdentity;
 
-/// Everything; a reload brings another one.
+/// All settings of the RADIUS client. A reload replaces them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// Who we are, for probes.
+    /// The NAS identity to send in probes.
     pub nas: NasIdentity,
-    /// All servers of all groups, each for each purpose.
+    /// One entry for each server and purpose.
     pub endpoints: Vec<EndpointSettings>,
 }
 
-/// What a server is asked for. It may answer for one and not for the other, so each has a state of its own.
+/// Authentication or accounting. A server can fail for only one of them, so each has its own health state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
@@ -25,35 +25,36 @@ pub enum Purpose {
     Accounting,
 }
 
-/// One server for one purpose.
+/// The settings of one server for one purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointSettings {
     /// The group's name.
     pub group: String,
-    /// What it is asked for.
+    /// Authentication or accounting.
     pub purpose: Purpose,
-    /// Where.
+    /// The server's address and port.
     pub address: SocketAddr,
-    /// Shared with it.
+    /// The shared secret.
     pub secret: Secret,
-    /// Lower ones first; servers of one priority take turns.
+    /// Lower values are preferred. Servers of equal priority are used round-robin.
     pub priority: u32,
     /// Whether replies to Access-Requests need a Message-Authenticator.
     pub message_authenticator: Requirement,
-    /// Between two Status-Server packets to a server that does not answer; `None` sends a real request now and then.
+    /// Interval of Status-Server probes to an unresponsive server. With `None`, an occasional real request
+    /// tests the server instead.
     pub status_interval: Option<Duration>,
-    /// Before the first retransmission; doubles with each one.
+    /// Time until the first retransmission. It doubles with each retransmission.
     pub timeout: Duration,
-    /// Transmissions before the next server's turn; 1 at least.
+    /// Number of transmissions before failing over to the next server, at least 1.
     pub tries: u32,
-    /// How long a dead server is left alone.
+    /// How long a dead server is skipped.
     pub dead_time: Duration,
-    /// How it is reached.
+    /// UDP or TLS.
     pub transport: Transport,
 }
 
 impl Purpose {
-    /// In words.
+    /// Returns the purpose's name for logs and status output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Access => "access",
@@ -63,7 +64,7 @@ impl Purpose {
 }
 
 impl Settings {
-    /// All servers of the configuration, each for what it is asked for.
+    /// Creates one endpoint for each authentication and accounting port of the configured servers.
     pub fn of(config: &Config) -> Self {
         let endpoints = config.radius.iter().flat_map(|server| {
             let ports = [

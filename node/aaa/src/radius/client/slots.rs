@@ -3,19 +3,19 @@
 
 use std::collections::VecDeque;
 
-/// Sockets to one server for one purpose; with 256 requests under way on each.
+/// Maximum sockets per server and purpose. Each socket can have 256 requests in flight.
 pub const SOCKETS_MAX: u16 = 64;
 
 /// A socket and an identifier on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot {
-    /// From 0 on.
+    /// Socket number, starting at 0.
     pub socket: u16,
-    /// In the packet.
+    /// The packet's Identifier field.
     pub id: u8,
 }
 
-/// Those of one server.
+/// The free identifiers of one server.
 #[derive(Debug, Default)]
 pub struct Slots {
     free: VecDeque<Slot>,
@@ -28,7 +28,7 @@ impl Slots {
         !self.free.is_empty() || self.sockets < SOCKETS_MAX
     }
 
-    /// `None` when all identifiers of all sockets are in use.
+    /// Allocates an identifier. Returns `None` if all identifiers of all sockets are in use.
     pub fn take(&mut self) -> Option<Slot> {
         if self.free.is_empty() && self.sockets < SOCKETS_MAX {
             let socket = self.sockets;
@@ -38,7 +38,7 @@ impl Slots {
         self.free.pop_front()
     }
 
-    /// It is free for another request.
+    /// Frees an identifier for another request.
     pub fn give_back(&mut self, slot: Slot) {
         self.free.push_back(slot);
     }

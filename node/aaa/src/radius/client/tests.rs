@@ -15,7 +15,7 @@ mod streams;
 
 const SECRET: &[u8] = b"s3cret";
 
-/// A client on a clock of its own, and servers 10.0.0.1, .2 ... that answer when they are told to.
+/// A client with a virtual clock, and servers 10.0.0.1, 10.0.0.2 and so on, whose replies the test controls.
 struct Bench {
     client: Client,
     now: Duration,
@@ -74,7 +74,7 @@ fn ask(token: u64, name: &str) -> Ask {
     }
 }
 
-/// A packet on its way to a server.
+/// A packet that the client has sent to a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Sent {
     endpoint: EndpointId,
@@ -115,7 +115,7 @@ impl Bench {
         asked
     }
 
-    /// Lets time pass until something is sent, answered or given up; at most `limit`.
+    /// Advances time until the client produces an output, but by at most `limit`.
     fn pass(&mut self, limit: Duration) {
         let end = self.now + limit;
         while let Some(at) = self.client.poll_timeout().filter(|at| *at <= end) {
@@ -140,7 +140,7 @@ impl Bench {
         all
     }
 
-    /// The packets among the outputs since the last call; the rest is forgotten.
+    /// Takes all outputs since the last call, and returns the sent packets among them.
     fn sent(&mut self) -> Vec<Sent> {
         sent(&std::mem::take(&mut self.outputs))
     }
@@ -173,7 +173,7 @@ impl Bench {
     }
 }
 
-/// The middle of the jitter, and different each time.
+/// Returns different bytes on each call. The first byte is fixed, so that there is no jitter.
 fn draw(drawn: &mut u8) -> [u8; 16] {
     *drawn = drawn.wrapping_add(1);
     let mut octets = [*drawn; 16];
@@ -247,7 +247,8 @@ fn retransmissions_are_the_same_octets_at_growing_intervals() {
     assert_eq!(bench.client.servers()[0].counts.retransmitted, 2);
 }
 
-/// The next server after all tries with the first; its answer counts, and so would a late one of the first.
+/// The request fails over after all tries at the first server. A late reply from that server is still
+/// accepted.
 #[test]
 fn the_next_server_is_asked_and_the_first_valid_answer_counts() {
     for late in [false, true] {
@@ -273,7 +274,7 @@ fn the_next_server_is_asked_and_the_first_valid_answer_counts() {
     }
 }
 
-/// A Reject behind an Accept for the same identifier.
+/// An Access-Reject follows an Access-Accept with the same identifier.
 #[test]
 fn s_152_the_first_valid_reply_decides() {
     let mut bench = Bench::new(vec![server(1, 1)]);
@@ -285,7 +286,8 @@ fn s_152_the_first_valid_reply_decides() {
     assert_eq!(bench.client.servers()[0].counts.unknown, 1);
 }
 
-/// A wrong authenticator, an unknown identifier, another source: dropped, and the wait goes on.
+/// Replies with a wrong authenticator, an unknown identifier or another source are dropped, and the request
+/// stays pending.
 #[test]
 fn s_150_what_proves_nothing_is_dropped() {
     let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
@@ -320,7 +322,8 @@ fn s_150_what_proves_nothing_is_dropped() {
     assert_eq!(bench.answers(), [(7, Code::ACCESS_ACCEPT)]);
 }
 
-/// Without Message-Authenticator: dropped where it is required, and where the server has sent one before.
+/// A reply without Message-Authenticator is dropped if the attribute is required or, in `auto` mode, if the
+/// server has sent it before.
 #[test]
 fn s_151_message_authenticator_as_it_is_required() {
     for (requirement, expected) in [
@@ -420,7 +423,7 @@ fn of_dead_servers_the_one_that_is_dead_longest() {
     assert_eq!(to_host(&first), 1);
     let all = bench.seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "each gets one try");
-    // Both are back.
+    // The second server has recovered.
     bench.reply(&sent(&all)[0], Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.answers(), [(2, Code::ACCESS_ACCEPT)]);
     assert_eq!(bench.health(), ["dead", "alive"]);
@@ -483,7 +486,7 @@ fn groups_in_their_order() {
     assert_eq!(bench.ask(accounting), Err(AskError::NoServer));
 }
 
-/// A session that is born again asks again while its first request is under way.
+/// A session that is restored from its row repeats its request while the first one is still pending.
 #[test]
 fn the_same_question_joins_and_another_one_takes_its_place() {
     let mut bench = Bench::new(vec![server(1, 1)]);
@@ -525,7 +528,7 @@ fn who_finds_no_room_waits_for_his_turn() {
     bench.pass(Duration::ZERO);
     let unwanted = Output::Unwanted { token: first };
     assert!(bench.outputs.contains(&unwanted), "nobody waits for him any more");
-    // The server was quick, so it may have one more than before.
+    // The server replied quickly, so its window has grown by one.
     assert_eq!(bench.sent().iter().map(to_host).collect::<Vec<_>>(), [1, 1]);
 }
 

@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-/// See the module. Questions are known by their tokens.
+/// A queue of request tokens that is served round-robin by LAC.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// By round, then by arrival.
+    /// Ordered by round, then by arrival.
     waiting: BTreeMap<(u64, u64), (Option<IpAddr>, u64)>,
-    /// The last round in which each LAC has a question that waits.
+    /// The last round in which each LAC has a queued request.
     last: HashMap<Option<IpAddr>, u64>,
     round: u64,
     arrivals: u64,
 }
 
 impl Turns {
-    /// Puts a question behind those of its LAC.
+    /// Queues a request behind the other requests of its LAC.
     pub(super) fn push(&mut self, lac: Option<IpAddr>, token: u64) {
         let after_own = self.last.get(&lac).map_or(0, |last| last + 1);
         let round = self.round.max(after_own);
@@ -25,10 +25,10 @@ impl Turns {
         self.waiting.insert((round, self.arrivals), (lac, token));
     }
 
-    /// Whose turn it is.
+    /// Removes and returns the next token.
     pub(super) fn pop(&mut self) -> Option<u64> {
         let ((round, _), (lac, token)) = self.waiting.pop_first()?;
-        // Who comes now has his turn behind those who have waited for this round.
+        // The first request of another LAC now joins the end of this round.
         self.round = round;
         if self.last.get(&lac) == Some(&round) {
             self.last.remove(&lac);
@@ -40,7 +40,7 @@ impl Turns {
         self.waiting.len()
     }
 
-    /// All, in their order.
+    /// Returns all tokens in queue order.
     pub(super) fn into_tokens(self) -> impl Iterator<Item = u64> {
         self.waiting.into_values().map(|(_, token)| token)
     }

@@ -1,5 +1,5 @@
-//! Queues requests while their server's window is full ([`super::window`]). A queued request is sent in its turn
-//! ([`super::turns`]), unless its caller no longer needs the reply.
+//! Queues requests while their server's window is full ([`super::window`]). Queued requests are sent in fair
+//! order ([`super::turns`]), unless the caller no longer needs the reply.
 
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use super::turns::Turns;
 use super::{Client, Random, Timer};
 
 impl Client {
-    /// Has a question wait for room at a server, as long as there is time for an answer. Those that wait in vain end at different times, the
-    /// first after half of their patience: their subscribers dial again, and would else come all at once.
+    /// Queues a request at a busy server, for as long as a reply could still arrive in time. The wait is
+    /// randomized between 50 and 100 % of that time, so that subscribers who time out do not all reconnect at
+    /// once.
     pub(super) fn wait_at(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
@@ -26,7 +27,8 @@ impl Client {
         self.set_exchange_timer(token, waits_until);
     }
 
-    /// A question no longer takes room at the server that was asked last. Who waits for it is asked at the next turn of the clock.
+    /// Frees a request's place in the window of its current server. Queued requests are sent when the timers
+    /// next run.
     pub(super) fn make_room(&mut self, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
         let attempt = exchange.and_then(|exchange| exchange.attempts.last_mut());
@@ -40,7 +42,7 @@ impl Client {
         }
     }
 
-    /// Somebody may have waited for what has just changed about a server: [`Timer::Room`] or [`Timer::Health`].
+    /// Schedules an immediate [`Timer::Room`] or [`Timer::Health`] if requests are queued at the server.
     pub(super) fn plan_waiting(&mut self, id: EndpointId, timer: fn(EndpointId) -> Timer) {
         if self
             .endpoints
@@ -51,7 +53,8 @@ impl Client {
         }
     }
 
-    /// Asks those who wait for a server, as many as it has room for. `all`: it is no longer what it was, so another may be better for them.
+    /// Sends as many queued requests as the server's window allows. With `all`, the server's health has
+    /// changed, so every queued request selects its server again.
     pub(super) fn on_room(&mut self, now: Duration, random: Random<'_>, id: EndpointId, all: bool) {
         if all {
             let endpoint = self.endpoints.get_mut(&id);
@@ -68,7 +71,7 @@ impl Client {
         }
     }
 
-    /// It may have ended, or have begun anew, since it was put there.
+    /// Sends a dequeued request, unless it has ended or been replaced since it was queued.
     fn on_turn(&mut self, now: Duration, random: Random<'_>, id: EndpointId, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
         let Some(exchange) = exchange.filter(|exchange| exchange.waits_at == Some(id)) else {

@@ -10,11 +10,11 @@ use super::endpoint::EndpointId;
 use super::{Client, Output, Random, Timer};
 use crate::config::Transport;
 
-/// Without a word of the server before it is asked for one, and then before its connection is given up (Tw of RFC 3539 §3.4.1).
+/// Idle time before a probe is sent, and also the probe's timeout (Tw in RFC 3539 §3.4.1).
 const INTERVAL: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// A connection is in use: it is watched from now on.
+    /// Starts the watchdog of a TLS server, unless it is already running.
     pub(super) fn watch(&mut self, now: Duration, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
@@ -27,7 +27,7 @@ impl Client {
         }
     }
 
-    /// Its connection is gone: the next request makes a new one, and has it watched.
+    /// Stops the watchdog after a disconnect. The next request reconnects and restarts it.
     pub(super) fn unwatch(&mut self, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
@@ -50,7 +50,7 @@ impl Client {
             if is_quiet {
                 return self.redial(now, id, slot.socket);
             }
-            // It answers requests, if not this.
+            // The server ignored the probe, but it answers requests.
             endpoint.release(slot);
         }
         if is_quiet {
@@ -62,7 +62,7 @@ impl Client {
         self.watch(now, id);
     }
 
-    /// Gives up a connection. What was asked there is asked on another one.
+    /// Closes a connection. Its pending requests are retried on another one.
     pub(super) fn redial(&mut self, now: Duration, id: EndpointId, socket: u16) {
         self.outputs.push_back(Output::Redial { endpoint: id, socket });
         self.handle_disconnected(now, id, socket);

@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use super::slots::SOCKETS_MAX;
 
-/// Requests at once to a server whose speed is not known.
+/// Window size for a server whose speed is not known yet.
 pub const AT_FIRST: usize = 256;
-/// A server is quick if it answers in this part of the time after which a request is sent again.
+/// A reply is fast if it takes less than the retransmission timeout divided by this value.
 const QUICK: u32 = 8;
-/// All identifiers of all sockets.
+/// The total number of identifiers on all sockets.
 const MOST: usize = SOCKETS_MAX as usize * 256;
 
-/// See the module.
+/// The congestion window of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     size: usize,
-    /// Requests with the server now, but for those that somebody else was asked since.
+    /// Requests in flight at the server, excluding those that have since failed over.
     used: usize,
 }
 
@@ -34,30 +34,30 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Whether the server may be given one more.
+    /// Returns whether another request may be sent.
     pub fn has_room(&self) -> bool {
         self.used < self.size
     }
 
-    /// It is given one.
+    /// Records that a request was sent.
     pub fn take(&mut self) {
         self.used += 1;
     }
 
-    /// One of them is over.
+    /// Records that a request has completed or failed over.
     pub fn give_back(&mut self) {
         self.used = self.used.saturating_sub(1);
     }
 
-    /// A request was answered after `wait`; it would be sent again after `timeout`. A server that is quick though its window is full takes
-    /// more.
+    /// Grows the window if it is full and the reply was fast. `wait` is the reply's latency, and `timeout` is
+    /// the retransmission timeout.
     pub fn on_answer(&mut self, wait: Duration, timeout: Duration) {
         if !self.has_room() && wait < timeout / QUICK {
             self.size = (self.size + 1).min(MOST);
         }
     }
 
-    /// A request was not answered in time.
+    /// Resets the window after a timeout.
     pub fn on_silence(&mut self) {
         self.size = AT_FIRST;
     }

@@ -1,4 +1,5 @@
-//! Every attribute is applied, rejected or reported: from the reply to the packets that pass.
+//! Tests that every attribute of an Access-Accept is applied, rejected or reported, and checks which packets
+//! the resulting filters permit.
 
 mod billing;
 
@@ -42,7 +43,7 @@ rate_up = "40M"
 "#;
 const FORWARD: &str = "[aaa]\nforward = true";
 
-/// Vendor (0 for none), type and value.
+/// Vendor ID (0 for a standard attribute), type and value.
 type Sent<'a> = (u32, u8, &'a [u8]);
 
 fn pair(text: &str) -> Sent<'_> {
@@ -51,9 +52,9 @@ fn pair(text: &str) -> Sent<'_> {
 
 struct Login {
     config: Config,
-    /// With its policies applied.
+    /// The profile with its policies applied, or the reason for rejecting the login.
     profile: Result<Profile, String>,
-    /// Everything that is ignored and reported.
+    /// Names of the attributes that were reported as ignored or invalid.
     reported: Vec<String>,
 }
 
@@ -108,7 +109,7 @@ impl Login {
         self.profile.as_ref().expect("accepted")
     }
 
-    /// Down and up, in kbit/s.
+    /// Returns the downstream and upstream rates in kbit/s.
     fn rates(&self) -> (u64, u64) {
         let service = &self.accepted().service;
         (service.rate_down / 1_000, service.rate_up / 1_000)

@@ -1,4 +1,4 @@
-//! The attributes that decide on MPPE and carry its keys (RFC 2548 §2.4).
+//! Parses the attributes that enable MPPE and carry its keys (RFC 2548 §2.4).
 
 use holdfast_ppp::mppe::{Keys, Mode};
 use zeroize::Zeroizing;
@@ -17,13 +17,13 @@ pub const TYPE_128: u32 = 4;
 
 const OTHER_MODE: &str = "Holdfast supports only stateless MPPE with 128-bit keys";
 
-/// What the attributes have said so far.
+/// Collects the MPPE attributes of one reply.
 #[derive(Default)]
 pub(super) struct Draft {
     mode: Option<Mode>,
     send: Option<Zeroizing<[u8; 16]>>,
     receive: Option<Zeroizing<[u8; 16]>>,
-    /// The place of an attribute that rules out the only supported mode.
+    /// Index of an attribute that rules out the only supported mode.
     excluding: Option<usize>,
 }
 
@@ -47,7 +47,8 @@ impl Draft {
         Outcome::Applied
     }
 
-    /// The client has decrypted the value: a salt of zeros, the length, and the key.
+    /// Stores a key. The RADIUS client has already decrypted the value to a zero salt, the length and the
+    /// key.
     fn take_key(&mut self, a: &Attribute<'_>, direction: Direction) -> Outcome {
         let Some(key) = a.value.strip_prefix(&[0, 0, 16]).and_then(<[u8]>::first_chunk) else {
             return Outcome::Invalid("must be an encrypted key of 16 bytes");
@@ -59,7 +60,8 @@ impl Draft {
         Outcome::Applied
     }
 
-    /// Without keys in the profile, a session that requires MPPE is refused later.
+    /// Stores the mode and the keys in the profile. A session that requires MPPE but has no keys is rejected
+    /// later.
     pub(super) fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
         profile.mppe = self.mode;
         match (self.excluding, self.mode) {
@@ -77,7 +79,8 @@ impl Draft {
     }
 }
 
-/// The arguments of `ppp encrypt`: `mppe {auto | 40 | 128} [passive | required] [stateful]`. IOS accepts abbreviations.
+/// Parses the arguments of `ppp encrypt`: `mppe {auto | 40 | 128} [passive | required] [stateful]`. IOS
+/// accepts abbreviations. Returns the mode, and whether the key length is supported.
 fn command(arguments: &str) -> (Option<Mode>, bool) {
     let has = |keyword: &str| arguments.split_whitespace().any(|word| keyword.starts_with(word));
     let mode = if has("required") {

@@ -3,10 +3,11 @@
 use crate::radius::dictionary::vendor::{self, microsoft};
 use crate::radius::{Attribute, Packet, WrongValue};
 
-/// Bytes of an MS-CHAP success: `S=` and 40 hexadecimal digits (RFC 2759 §5).
+/// Length of the MS-CHAPv2 authenticator response: `S=` and 40 hexadecimal digits (RFC 2759 §5).
 const MS_CHAP_SUCCESS: usize = 42;
 
-/// Without the identifier before it and the message behind it (RFC 2548 §2.3.3).
+/// Extracts the authenticator response from MS-CHAP2-Success, without the identifier and the message
+/// (RFC 2548 §2.3.3).
 pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, WrongValue> {
     let proof = a.value.get(1..1 + MS_CHAP_SUCCESS);
     proof
@@ -15,14 +16,15 @@ pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, WrongValue> {
         .ok_or(a.wrong("must be an identifier and \"S=\" with 40 hexadecimal digits"))
 }
 
-/// What MS-CHAP-Error says (RFC 2548 §2.1.5).
+/// The content of MS-CHAP-Error (RFC 2548 §2.1.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MsChapError {
     pub code: u16,
     pub message: Vec<u8>,
 }
 
-/// `E=NUMBER R=... C=... V=3 M=TEXT` behind an identifier, from a Reject that has it.
+/// Parses the MS-CHAP-Error of an Access-Reject: an identifier, followed by
+/// `E=NUMBER R=... C=... V=3 M=TEXT`.
 pub fn error(packet: &Packet<'_>) -> Option<MsChapError> {
     let mut inside = packet
         .attributes()

@@ -1,4 +1,4 @@
-//! The addresses, prefixes, routes and DNS servers of an Access-Accept.
+//! Parses the addresses, prefixes, routes and DNS servers in an Access-Accept.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -12,20 +12,22 @@ use crate::radius::findings::{Finding, Outcome};
 use crate::radius::items::Item;
 use crate::radius::{Attribute, WrongValue};
 
-/// Routes of one subscriber; more are reported.
+/// Maximum routes per subscriber. Further routes are reported as invalid.
 pub const ROUTES_MAX: usize = 64;
-/// Framed-IP-Address: the NAS picks (RFC 2865 §5.8).
+/// The Framed-IP-Address value that lets the NAS select the address (RFC 2865 §5.8).
 pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
-/// Framed-IP-Address: the user picks. Holdfast picks in that case too.
+/// The Framed-IP-Address value that lets the user select the address. Holdfast assigns a pool address in this
+/// case too.
 pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
-/// Framed-IP-Address: the session has IPv6 only, unless the reply names a pool.
+/// The Framed-IP-Address value for an IPv6-only session. It has no effect if the reply names a pool.
 pub const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
 const NOT_A_HOST: &str = "must be a valid host address";
 const MISFIT: &str =
     "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
 
-/// Values that depend on other attributes, each with its place among the findings.
+/// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
+/// results.
 #[derive(Debug, Default)]
 pub struct Network {
     address: Option<(Ipv4Addr, usize)>,
@@ -37,7 +39,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// The profile of a reply that has only this attribute. `None` if its value is invalid.
+    /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
     pub fn read_alone(item: &Item<'_>, kind: Kind) -> Option<Profile> {
         let (mut network, mut profile) = (Self::default(), Profile::default());
         let outcome = network.take(0, &item.value, kind, &mut profile);
@@ -49,11 +51,12 @@ impl Network {
         matches!(findings[0].outcome, Outcome::Applied | Outcome::Ignored(_)).then_some(profile)
     }
 
-    /// Applies one attribute. `place` is its index among the findings.
+    /// Applies one attribute. `place` is its index in the results.
     pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
         self.try_take(place, a, kind, profile)
             .unwrap_or_else(|wrong| match kind {
-                // A pool may be a walled garden, and the default pool is none.
+                // The named pool may be a walled garden, so falling back to the default pool could lift a
+                // restriction.
                 Kind::Pool { .. } => Outcome::rejected(wrong),
                 _ if wrong.expected == OTHER_VRF => Outcome::rejected(wrong),
                 _ => Outcome::invalid(wrong),
@@ -101,7 +104,7 @@ impl Network {
         Ok(Outcome::Applied)
     }
 
-    /// Settles what depends on several attributes, and corrects their findings.
+    /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
         profile.service.mtu = self.mtu;
         if let Some((address, place)) = self.address6
@@ -128,7 +131,7 @@ impl Network {
         };
         if let (Some(Assignment::Fixed(address)), Some((netmask, place))) = (&profile.ipv4, self.netmask) {
             match Ipv4Net::with_netmask(*address, netmask) {
-                // 0.0.0.0 and 255.255.255.255 make no network.
+                // The masks 0.0.0.0 and 255.255.255.255 do not define a routed network.
                 Ok(net) => {
                     profile.network = Some(net.trunc()).filter(|net| (1..32).contains(&net.prefix_len()))
                 }
@@ -138,8 +141,8 @@ impl Network {
     }
 }
 
-/// The subscriber forms a single address from the link's /64 and the interface identifier that IPV6CP assigns. `false` if other attributes
-/// say otherwise.
+/// Assigns a single IPv6 address, as the link's /64 and the interface identifier for IPV6CP. Returns false if
+/// the identifier is zero or other attributes conflict.
 fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
     let net = Ipv6Net::new_assert(address, LINK_LENGTH).trunc();
     let id = (u128::from(address) as u64).to_be_bytes();
@@ -154,7 +157,7 @@ fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
     true
 }
 
-/// A fixed prefix takes precedence over a pool, and the first one over later ones.
+/// Sets a fixed prefix. It takes precedence over a pool, but not over an earlier fixed prefix.
 fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
     match into {
         Some(PrefixAssignment::Fixed(first)) if *first != net => {
@@ -179,7 +182,7 @@ fn add_route(
     Ok(outcome)
 }
 
-/// A reply for several makes of router names the same server more than once.
+/// Adds a DNS server unless it is already listed. A reply for several router vendors repeats the same server.
 fn add_dns<A: PartialEq>(servers: &mut Vec<A>, server: A, is_primary: bool) {
     if !servers.contains(&server) {
         servers.insert(if is_primary { 0 } else { servers.len() }, server);
@@ -204,7 +207,7 @@ fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, WrongValue> {
     }
 }
 
-/// The address, if a host can have it.
+/// Checks that `address` is a valid host address.
 fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, WrongValue> {
     let ip = address.into();
     let is_reserved = matches!(ip, IpAddr::V4(v4) if !(1..240).contains(&v4.octets()[0]));

@@ -9,13 +9,13 @@ use crate::radius::findings::Outcome;
 use crate::radius::unsupported::is_main_vrf;
 use crate::radius::{Attribute, WrongValue};
 
-/// The reason for a route that belongs in another routing table.
+/// The rejection reason for a route in another VRF.
 pub const OTHER_VRF: &str = "the route is for a VRF, and Holdfast has no VRFs";
 const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
 const UNUSED_WORDS: &str = "the route applies, but further words such as a tag or a second metric do not";
 
-/// `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or `PREFIX MASK ...` as Cisco has it. The subscriber is the next hop,
-/// whatever gateway is named.
+/// Parses `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or Cisco's `PREFIX MASK ...`. The
+/// gateway is ignored, because the subscriber is always the next hop.
 pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
     let wrong = a.wrong(FORMAT);
     let mut words = words(a)?.into_iter().peekable();
@@ -34,7 +34,7 @@ pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
     Ok(with_metric(net.into(), words))
 }
 
-/// The length that a netmask stands for. No gateway looks like one.
+/// Converts a netmask to a prefix length. It must begin with 255, which distinguishes it from a gateway.
 fn netmask(word: &str) -> Option<u8> {
     let mask: Ipv4Addr = word
         .parse()
@@ -43,7 +43,7 @@ fn netmask(word: &str) -> Option<u8> {
     ipnet::ipv4_mask_to_prefix(mask).ok()
 }
 
-/// The same for IPv6 (RFC 3162 §2.5).
+/// Parses a Framed-IPv6-Route: `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 3162 §2.5).
 pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
     let wrong = a.wrong(FORMAT);
     let mut words = words(a)?.into_iter();
@@ -53,7 +53,8 @@ pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
     Ok(with_metric(net.map_err(|_| wrong)?.into(), words))
 }
 
-/// The words of a route without `vrf NAME`, which Cisco writes before the prefix and before the gateway.
+/// Splits a route into words and removes `vrf NAME`, which Cisco writes before the prefix and before the
+/// gateway. Any VRF but the main one is an error.
 fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, WrongValue> {
     let (mut all, mut kept) = (a.text()?.split_ascii_whitespace(), Vec::new());
     while let Some(word) = all.next() {
@@ -85,7 +86,7 @@ fn with_metric<'t>(net: IpNet, words: impl Iterator<Item = &'t str>) -> (Route, 
     (Route { net, metric }, outcome)
 }
 
-/// Without a length the address' class gives it (RFC 2865 §5.22).
+/// Returns the classful prefix length, which applies if a route has none (RFC 2865 §5.22).
 fn class_length(address: Ipv4Addr) -> u8 {
     match address.octets()[0] {
         0..128 => 8,

@@ -12,7 +12,7 @@ const SWITCHED_OFF: &str = "[aaa] forward is false, so the session is served loc
 const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L2TP endpoint";
 const NOT_READ: &str = "tunnel switching does not use this attribute";
 
-/// The LNSs to try, if any. Sets the outcome of all tunnel attributes.
+/// Returns the next LNSs to try, if any, and sets the outcome of all tunnel attributes.
 pub fn read(findings: &mut [Finding<'_>], may_switch: bool) -> Vec<NextLns> {
     let is_about_tunnels = |finding: &&mut Finding<'_>| {
         matches!(finding.item.action, Action::Tunnel { .. }) && finding.outcome == Outcome::Applied
@@ -40,7 +40,7 @@ pub fn read(findings: &mut [Finding<'_>], may_switch: bool) -> Vec<NextLns> {
             && key.is_none_or(|key| VPDN_KEYS.contains(&key));
         finding.outcome = match (next.is_empty(), wrong.is_empty()) {
             (true, true) => Outcome::Rejected(NO_LNS),
-            // Another attribute is the cause, and the rejection names that one.
+            // An invalid attribute is the real cause, so the rejection names that attribute instead.
             (true, false) => Outcome::Ignored(NO_LNS),
             (false, _) if is_read => Outcome::Applied,
             (false, _) => Outcome::Ignored(NOT_READ),

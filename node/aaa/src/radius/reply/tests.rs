@@ -13,7 +13,7 @@ use crate::lns::profile::{Assignment, PrefixAssignment, Service};
 use crate::radius::Builder;
 
 fn asked() -> Asked<'static> {
-    // With a fallback, any name of a policy or filter is taken.
+    // With a fallback policy, every policy or filter name is accepted.
     static POLICIES: LazyLock<Policies> = LazyLock::new(|| Policies::new(&[], &[], Some("fallback")));
     Asked {
         name: b"bob",
@@ -28,7 +28,7 @@ fn asked() -> Asked<'static> {
     }
 }
 
-/// The decision, and the attributes whose values are wrong but harmless.
+/// Builds and interprets a reply. Returns the decision, and the attributes that were ignored as invalid.
 fn reading(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> (Decision, Vec<String>) {
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
@@ -54,7 +54,7 @@ fn accept(write: impl FnOnce(&mut Builder)) -> Result<Profile, String> {
     }
 }
 
-/// The invalid attributes of a reply that is accepted.
+/// Asserts that a reply is accepted, and returns its invalid attributes.
 fn passed_over(write: impl FnOnce(&mut Builder)) -> Vec<String> {
     match reading(Code::ACCESS_ACCEPT, &asked(), write) {
         (Decision::Accept(_), invalid) => invalid,
@@ -77,7 +77,7 @@ fn an_empty_accept_is_an_address_of_the_first_pool() {
     assert_eq!(profile.service, Service::default());
 }
 
-// Long, since one reply has all attributes that we know.
+// This test is long because one reply contains all known attributes.
 #[test]
 fn everything_of_the_reply_table() {
     let profile = accept(|b| {
@@ -251,7 +251,7 @@ fn rates_of_vendors() {
     );
 }
 
-/// Service-Type or Framed-Protocol that is not spoken here: as good as a Reject.
+/// An Accept with an unsupported Service-Type or Framed-Protocol is treated as a Reject.
 #[test]
 fn s_154_another_service_is_a_reject() {
     for (kind, value) in [(6, 1), (6, 8), (7, 2)] {
@@ -266,7 +266,7 @@ fn s_154_another_service_is_a_reject() {
     }
 }
 
-/// Session-Timeout 0 is none; an interim interval below the minimum is raised.
+/// Session-Timeout 0 means no limit, and an interim interval below the minimum is raised.
 #[test]
 fn s_156_timeouts_at_their_edges() {
     let profile = accept(|b| {
@@ -287,10 +287,10 @@ fn s_156_timeouts_at_their_edges() {
     assert_eq!(none.expect("accepted").interim_interval_s, 0);
 }
 
-/// What a server writes, and how the complaint begins.
+/// A function that writes the reply, and the expected start of the error message.
 type Complaint<'a> = (&'a dyn Fn(&mut Builder), &'a str);
 
-/// Without these he would have more than he should.
+/// Ignoring any of these attributes would lift a restriction.
 #[test]
 fn a_limit_that_makes_no_sense_refuses_him_by_name() {
     let cases: [Complaint<'_>; 5] = [
@@ -546,7 +546,7 @@ fn ipv6_alone_and_ipv4_alone() {
         nothing.contains("Framed-IP-Address") && nothing.contains("assigns no IPv6 prefix"),
         "{nothing}"
     );
-    // Without a word of IPv6 there is none.
+    // A reply without IPv6 attributes assigns no prefixes.
     let ipv4 = accept(|_| {}).expect("accepted");
     assert_eq!((ipv4.link_prefix, ipv4.delegated_prefix), (None, None));
 }
@@ -580,7 +580,7 @@ fn an_ipv6_address_is_a_prefix_and_an_interface_id() {
     for write in misfits {
         assert!(passed_over(write)[0].starts_with("Framed-IPv6-Address"));
     }
-    // A pool of addresses is one of links, unless those have their own.
+    // Stateful-IPv6-Address-Pool selects the link prefix pool, unless Framed-IPv6-Pool is present.
     let pool = |write: fn(&mut Builder)| accept(write).expect("accepted").link_prefix;
     let named = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
     assert_eq!(pool(|b| _ = b.text(172, "addresses")), named("addresses"));

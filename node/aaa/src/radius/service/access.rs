@@ -11,11 +11,11 @@ use crate::filters::Scope;
 use crate::radius::access_list::Entry;
 use crate::radius::findings::Outcome;
 
-/// Filters and policies that one packet may name.
+/// Maximum filters and policies that one packet may name.
 const NAMES_MAX: usize = 16;
-/// NAS-Filter-Rule rules of one packet.
+/// Maximum NAS-Filter-Rule rules in one packet.
 const FILTER_RULES_MAX: usize = 64;
-/// Entries of all Cisco access lists of one packet. A RADIUS packet hardly holds more.
+/// Maximum Cisco access list entries in one packet. A RADIUS packet can hardly hold more.
 const ENTRIES_MAX: usize = 128;
 
 type List = (Direction, Family);
@@ -25,9 +25,9 @@ pub struct Access {
     names: Vec<(String, Scope)>,
     /// The entries of each Cisco access list, with their sequence numbers.
     lists: BTreeMap<List, Vec<(u32, Entry)>>,
-    /// The place of the last entry among the findings.
+    /// Index of the last access list entry in the results.
     last_entry: usize,
-    /// The values of all NAS-Filter-Rule attributes, and their places among the findings.
+    /// The concatenated values of all NAS-Filter-Rule attributes, and their indexes in the results.
     filter_rules: (Vec<u8>, Vec<usize>),
 }
 
@@ -43,7 +43,7 @@ impl Access {
         }
     }
 
-    /// An entry without a sequence number follows the one before it.
+    /// Adds a Cisco access list entry. An entry without a sequence number follows the previous entry.
     pub fn add_entry(
         &mut self,
         place: usize,
@@ -64,8 +64,9 @@ impl Access {
         Ok(())
     }
 
-    /// A zero byte ends a rule, and a rule may continue in the next attribute (RFC 4849 §2). Many servers send one rule in each attribute
-    /// without the zero, so a value that begins like a rule begins one.
+    /// Appends a NAS-Filter-Rule value. A zero byte ends a rule, and a rule may continue in the next
+    /// attribute (RFC 4849 §2). Many servers send one rule per attribute without the zero, so a value that
+    /// starts with `permit` or `deny` starts a new rule.
     pub fn add_filter_rule(&mut self, place: usize, value: &[u8]) {
         let (bytes, places) = &mut self.filter_rules;
         if value.starts_with(b"permit ") || value.starts_with(b"deny ") {
@@ -75,7 +76,7 @@ impl Access {
         places.push(place);
     }
 
-    /// The names of the session's filters and its own rules.
+    /// Returns the session's filter names and inline rules.
     pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> (Vec<String>, Vec<String>) {
         for entries in self.lists.values_mut() {
             entries.sort_by_key(|(sequence, _)| *sequence);
@@ -105,7 +106,7 @@ impl Access {
         (names, rules)
     }
 
-    /// The traffic that the entries of Cisco access lists decide on.
+    /// Returns the scopes that the Cisco access lists cover.
     pub fn lists(&self) -> Vec<Scope> {
         let scope = |&(direction, family): &List| match self.has_ipv6_list(direction) {
             true => Scope::of(direction, family),
@@ -119,7 +120,8 @@ impl Access {
         self.lists.contains_key(&(direction, Family::V6)) || self.names.iter().any(|(_, own)| *own == scope)
     }
 
-    /// Each list ends by denying the rest of its traffic, as on a router. Traffic that no list is about passes.
+    /// Converts the Cisco access lists to rules. Each list ends with an implicit deny, as on a router.
+    /// Traffic that no list covers is permitted.
     fn list_rules(&self) -> Vec<String> {
         let mut rules = Vec::new();
         for (&(direction, family), entries) in &self.lists {

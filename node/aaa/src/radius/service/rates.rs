@@ -14,24 +14,24 @@ const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 /// The attribute that a limit comes from.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Source {
-    /// Its index among the findings.
+    /// The attribute's index in the results.
     pub place: usize,
     /// Whether a `[[rate_attribute]]` names it.
     pub is_configured: bool,
 }
 
-/// The arrays are indexed by [`Direction`].
+/// Collects the rate limits of one packet. The arrays are indexed by [`Direction`].
 #[derive(Debug, Default)]
 pub struct Rates {
     /// The attribute that is being read.
     pub source: Source,
     limits: [Option<Limit>; 2],
     sources: [Source; 2],
-    /// The places of the attributes whose limits do not apply.
+    /// Indexes of the attributes whose limits were overridden.
     overridden: Vec<usize>,
-    /// The lowest of Cisco's limits for the whole line.
+    /// The lowest Cisco limit that covers all traffic.
     cisco: [Limit; 2],
-    /// Cisco's limits for a part of the traffic, with their places among the findings.
+    /// Cisco limits that cover only some traffic, with their indexes in the results.
     partial: Vec<(usize, CiscoLimit)>,
     /// Limits that apply if nothing else limits their direction.
     fallbacks: Vec<(Direction, Limit)>,
@@ -40,8 +40,9 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// A `[[rate_attribute]]` decides, and otherwise the last attribute. But a server that serves several makes of router often fills unused
-    /// attributes with 0, and that must not lift a limit.
+    /// Sets the limit for a direction. A `[[rate_attribute]]` takes precedence, and otherwise the last
+    /// attribute wins. A later 0 does not lift a limit, because servers for several router vendors often fill
+    /// unused attributes with 0.
     pub fn set(&mut self, direction: Direction, limit: Limit) {
         let at = direction as usize;
         let (old, new) = (
@@ -85,11 +86,12 @@ impl Rates {
         self.ascend.push(limit);
     }
 
-    /// The limits for the upload and the download.
+    /// Returns the upstream and downstream limits.
     pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<Limit>; 2] {
-        // As RouterOS reads Ascend-Data-Rate: one instance is for both directions, and of two the first is for the download.
+        // Interpret Ascend-Data-Rate as RouterOS does: one instance applies to both directions. With two, the
+        // first is for the download.
         if let (Some(&first), Some(&last)) = (self.ascend.first(), self.ascend.last()) {
-            // An Ascend-Xmit-Rate of 0 beside it asks for an unlimited download.
+            // Keep an existing value, because an Ascend-Xmit-Rate of 0 requests an unlimited download.
             self.limits[Down as usize].get_or_insert(first);
             self.add_fallback(Up, last);
         }

@@ -38,7 +38,7 @@ fn password(tag: u8, plain: &str) -> Vec<u8> {
     [&[tag][..], &hidden].concat()
 }
 
-/// Endpoints of equal priority are joined by commas, the groups by slashes.
+/// Formats the LNSs, with commas between those of equal priority and slashes between the priorities.
 fn order(next: &[NextLns]) -> String {
     let group = |group: &[NextLns]| {
         let endpoints: Vec<_> = group.iter().map(|next| next.endpoint.to_string()).collect();

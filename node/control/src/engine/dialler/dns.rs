@@ -16,7 +16,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
 pub struct Resolved {
     /// The addresses of an IP version that this node listens on.
     pub addresses: Vec<SocketAddr>,
-    /// A DNS lookup is running that is worth waiting for.
+    /// Whether a DNS lookup is pending and has not timed out.
     pub is_pending: bool,
     /// Why there are no addresses, or no newer ones.
     pub error: Option<String>,
@@ -36,7 +36,7 @@ pub fn resolve(shard: &ShardContext, endpoint: &Endpoint) -> Resolved {
     cached(shared, endpoint)
 }
 
-/// As [`resolve`], without a lookup.
+/// Returns the cached addresses without starting a lookup.
 pub fn cached(shared: &SharedState, endpoint: &Endpoint) -> Resolved {
     let Some(host) = endpoint.host() else {
         return Resolved {

@@ -13,7 +13,7 @@ use crate::lns::ethernet::PREFIX;
 use crate::lns::passing::Told;
 use crate::lns::profile::{NextLns, Priority};
 
-/// A call of this node's own has no subscriber whose details could be sent.
+/// Site and pseudowire calls have no subscriber whose details could be relayed.
 const NOTHING: Told = Told {
     numbers: false,
     line: false,
@@ -120,7 +120,8 @@ impl Target {
         })
     }
 
-    /// The targets that a dialled tunnel's profile stands for. No name is used for both a `[[forward]]` and a `[[site]]`.
+    /// Returns the targets for an outbound tunnel's profile name. No name is used for both a `[[forward]]`
+    /// and a `[[site]]`.
     pub(super) fn named(config: &Config, name: &str) -> Vec<Self> {
         let forward = config.forwards.iter().find(|forward| forward.name == name);
         let of_site = || config.site(name).map(Self::of_site);
@@ -161,7 +162,7 @@ impl Target {
         }
     }
 
-    /// The same LNS at one of the addresses of its name, or unresolved.
+    /// Returns a copy of this target with the given resolved address.
     pub fn at(&self, address: Option<SocketAddr>) -> Self {
         Self {
             address,
@@ -169,7 +170,8 @@ impl Target {
         }
     }
 
-    /// Adds this LNS at `address` to `listed`, unless another endpoint has already led there.
+    /// Adds this LNS at `address` to `listed`, unless another endpoint has already resolved to the same
+    /// tunnel.
     pub fn list_at(&self, address: SocketAddr, listed: &mut Vec<Self>) {
         let new = self.at(Some(address));
         if !listed.iter().any(|known| known.is_same_tunnel(&new)) {

@@ -1,4 +1,5 @@
-//! Turns a `[[pseudowire]]` into what its tunnel needs, and finds the one that a peer requests.
+//! Converts a `[[pseudowire]]` into circuit settings for its tunnel, and finds the pseudowire that a peer
+//! requests.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ pub struct ConfiguredCircuits {
 }
 
 impl ConfiguredCircuits {
-    /// Of the pseudowires that the peer may use, the one that it requests.
+    /// Finds the requested pseudowire among those that the peer may use.
     fn requested<'a>(&self, config: &'a Config, requested: &Pseudowire) -> Option<&'a PseudowireConfig> {
         let facts = self.shared.directory.tunnel(self.tunnel)?;
         let (lac, id) = (lac_of(config, &facts)?, &requested.remote_end_id);
@@ -35,7 +36,7 @@ impl ConfiguredCircuits {
             .filter(|wire| wire.is_for(lac, facts.peer.ip()));
         // V-31: a peer that has only one pseudowire need not name it.
         let is_only = id.is_empty() && of_peer.clone().count() == 1;
-        // One that names the peer's address goes before one for its whole `[[lac]]`.
+        // A pseudowire for the peer's address takes precedence over one for its whole `[[lac]]`.
         of_peer
             .filter(|wire| is_only || wire.has_id(id))
             .min_by_key(|wire| wire.peer.is_none())
@@ -107,7 +108,7 @@ pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelFacts) -> Option<&'a
     }
 }
 
-/// Why a pseudowire gets no session now. It needs no TUN interface.
+/// Returns why a pseudowire cannot get a session now. A missing TUN interface does not matter to pseudowires.
 pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Option<CallRefusal> {
     let of_lac = wire.lac.as_deref().and_then(|name| match config.lac_named(name) {
         Some(lac) if lac.allowed => {
@@ -118,7 +119,7 @@ pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireCo
         }
         _ => Some(CallRefusal::NotAllowed),
     });
-    // V-32: the session that a new one replaces must not stand in its way.
+    // V-32: a session that is about to be replaced must not block its replacement through a session limit.
     let replaces = shared.directory.circuits().get(&wire.name).sessions.len() == 1;
     of_lac
         .into_iter()
@@ -129,7 +130,7 @@ pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireCo
         })
 }
 
-/// What a session of this pseudowire should have now.
+/// Builds the current settings for a session of this pseudowire.
 pub(super) fn circuit(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Circuit {
     let index = shared.directory.circuits();
     let mut row = EthernetRow::default();

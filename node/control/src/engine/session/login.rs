@@ -48,7 +48,7 @@ pub(super) struct Login {
 enum Stage {
     /// The line redials too often.
     Delayed(Box<AuthRequest>),
-    /// The subscriber has an earlier session.
+    /// The subscriber's earlier session is being checked.
     Settling(Box<AuthRequest>, Settling),
     AtRadius {
         waited: Duration,
@@ -65,7 +65,7 @@ impl SessionEngine {
         }
     }
 
-    /// How far the call has come, for support staff. `None` while the actor restarts.
+    /// Returns the call's setup status for support staff, or `None` while the actor restarts.
     pub(super) fn progress(&self) -> Option<Progress> {
         if let Some(switching) = &self.passed_on {
             return Some(Progress {
@@ -160,8 +160,8 @@ impl SessionEngine {
         }
     }
 
-    /// The row has no user name before the session is online. If an authenticated call gets stuck and the LAC clears
-    /// it, the history must still have the name, so the tunnel is told in advance.
+    /// Gives the tunnel a reason in advance for an authenticated call that is stuck in IPCP or IPV6CP. The
+    /// row has no user name yet, and the history needs the name if the LAC clears the call.
     pub(super) fn on_ncp_overdue(&mut self) {
         let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
             return;

@@ -1,7 +1,9 @@
-//! A switched session: this node runs no PPP for it, and an outbound call to another LNS carries its frames.
+//! Tunnel switching in the session engine. This node runs no PPP for a switched session, and an outbound call
+//! to another LNS carries its frames.
 //!
-//! The outbound call's row refers to the session, and the packet threads forward according to that row. The engine
-//! searches for an LNS that accepts the session, and clears the LAC's call when the outbound call ends.
+//! The outbound call's row refers to the session, and the packet threads forward according to that row. The
+//! engine searches for an LNS that accepts the session, and clears the LAC's call when the outbound call
+//! ends.
 
 use std::time::Duration;
 
@@ -39,11 +41,11 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::actors::session::onward";
 
-/// What is known about the subscriber.
+/// The name, settings and proxy AVPs of a switched session's subscriber.
 #[derive(Debug, Default)]
 pub(super) struct Whose {
     user: Vec<u8>,
-    /// How the session is accounted.
+    /// The accounting attributes and time limits.
     terms: Terms,
     /// For proxy LCP and proxy authentication.
     proxy: Option<Box<Proxy>>,
@@ -85,8 +87,8 @@ impl Onwards {
 }
 
 impl SessionEngine {
-    /// Whether the session that is being restored is or was switched. If so, this starts, resumes or clears it. `proxy`
-    /// has the user name, if the LAC knows it.
+    /// Starts, resumes or clears tunnel switching for a session that is being restored. Returns `false` if
+    /// the session is not switched. `proxy` contains the user name, if the LAC sent one.
     pub(super) fn goes_onward(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
         let call = shared.directory.onward((self.tunnel, self.id));
@@ -530,7 +532,8 @@ impl SessionEngine {
     }
 }
 
-/// No RADIUS server has accepted this session, so its accounting goes to the servers that would have been asked.
+/// Returns the settings of a session that a `[[forward]]` switches. No RADIUS server has accepted it, so its
+/// accounting goes to the servers that would have been asked.
 fn terms(config: &Config, lac: &str, user: &[u8]) -> Terms {
     let group = config.radius_groups(lac, user).first();
     Terms {

@@ -20,7 +20,7 @@ use crate::messages::TunnelOrder;
 /// A session without a core repeats its request to the tunnel after this long.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How often in a row the table may reject what a session needs to open, before the session is cleared.
+/// How many consecutive rejections by the table a session that is not open may get before it is cleared.
 const REFUSALS_MAX: u32 = 3;
 
 impl SessionEngine {
@@ -41,15 +41,15 @@ impl SessionEngine {
         });
     }
 
-    /// The order can get lost, because the table's queue is full or the tunnel itself is being restored, so a timer is
-    /// set too.
+    /// Sends a command to the tunnel and sets a retry timer. The command can be lost if the table's queue is
+    /// full or the tunnel is being restored.
     fn ask_tunnel(&self, order: TunnelOrder) {
         self.wake_at(Some(self.shard.now().monotonic + RETRY));
         self.tell_tunnel(order);
     }
 
-    /// An open session continues without the rejected change. Any other session negotiates again, and may get another
-    /// address.
+    /// Restarts the session after the table has rejected a change. An open session continues without the
+    /// change. Any other session renegotiates, and may get another address.
     pub(super) fn on_refused(&mut self, refused: RefusedSession) {
         // Without a row, the call is being cleared.
         let Some(row) = refused.row else { return };
@@ -127,8 +127,8 @@ impl SessionEngine {
         });
     }
 
-    /// When a PPP negotiation may start again that was unfinished when this node took over the group. Until then, the
-    /// former owner may still send frames that would disturb it.
+    /// Returns the time until which a PPP negotiation that a failover interrupted must not restart. Until
+    /// then, the former owner may still send frames that would disturb it.
     fn waits_for_former_owner(&self, row: &SessionRow) -> Option<Duration> {
         let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
         let timers = self.shard.shared.cluster.as_ref().map(|cluster| cluster.timers());

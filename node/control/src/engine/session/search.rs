@@ -15,10 +15,10 @@ use crate::lns::reason;
 
 const LOOP: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
 
-/// What the search remembers between attempts.
+/// The state of the search between attempts.
 #[derive(Debug)]
 pub(super) struct Search {
-    /// The tunnel in which the call came.
+    /// The tunnel of the inbound call.
     from: TunnelId,
     /// Every address that was tried or is queued, as a target.
     listed: Vec<Target>,
@@ -59,7 +59,8 @@ impl Search {
         (search, in_order(shard, queue).into())
     }
 
-    /// A tunnel to the current target. `None`: the core was told to wait, or to go on with the next target.
+    /// Returns a tunnel to the current target. If there is none, makes `core` wait or move to the next
+    /// target.
     pub(super) fn find_tunnel(
         &mut self,
         shard: &ShardContext,
@@ -114,7 +115,7 @@ impl Search {
             || dialler::own_addresses(&shared.config.load()).any(|own| own == address.ip())
     }
 
-    /// The target has accepted or refused the call, so its tunnel works.
+    /// Records that the target has accepted or refused the call, which proves that its tunnel works.
     pub(super) fn note_answer(&self, shared: &SharedState, target: &Target, tunnel: TunnelId) {
         if let Some(destination) = target.destination() {
             dialler::endpoints(shared).note_answer(tunnel, &destination);
@@ -178,7 +179,7 @@ fn is_lost(shared: &SharedState, now: Duration, tunnel: TunnelId) -> bool {
     !is_established(shared, tunnel) || dialler::endpoints(shared).is_stalled(now, tunnel)
 }
 
-/// Names the LNS, and keeps its CDN for the LAC.
+/// Builds a failure reason that names the LNS and includes its CDN for the LAC.
 fn failure(target: &Target, reason: &Reason) -> Reason {
     let refused = if reason.cdn.is_empty() {
         ""

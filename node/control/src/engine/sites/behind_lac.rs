@@ -17,7 +17,8 @@ use crate::engine::{ShardContext, SharedState};
 use crate::messages::TunnelOrder;
 use crate::metrics::Counter;
 
-/// The length of a tunnel's turn. It is no divisor of the longest delay between attempts, so that every tunnel is tried.
+/// The length of a tunnel's turn. It does not divide the maximum redial delay, so that every tunnel is
+/// eventually tried.
 const TURN_MS: u64 = 7_000;
 
 /// The tunnels that can carry an outgoing call. They are listed at most once for all sites, and only if a site is down.
@@ -76,7 +77,7 @@ pub(super) fn clear_surplus(
     }
 }
 
-/// Ends a site's session: alone in a LAC's tunnel, and otherwise with its tunnel.
+/// Ends a site's session. In a LAC's tunnel only the call is cleared; an outbound tunnel is closed.
 pub(super) fn end(shard: &ShardContext, (tunnel, session): SessionIds) {
     let shared = &shard.shared;
     match shared.directory.tunnel(tunnel).map(|facts| facts.initiator) {

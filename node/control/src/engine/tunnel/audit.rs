@@ -89,7 +89,8 @@ impl TunnelEngine {
         self.audit = Some(audit);
     }
 
-    /// A CDN shows that the call has lasted until now, even if its subscriber was silent.
+    /// Records the peer's CDN as activity. It shows that the call has lasted until now, even if its
+    /// subscriber sent nothing.
     pub(super) fn note_cleared_by_peer(&self, session: SessionId) {
         if let Some(facts) = self.shard.shared.directory.session(self.id, session) {
             facts

@@ -27,10 +27,11 @@ use crate::table::directory::Directory;
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
 
-/// A tunnel without a core asks for a new life again after this long.
+/// How often a tunnel without a core repeats its request for a new generation.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The table's thread updates the directory before it sends a change's verdict.
+/// Reads session rows from the directory. They are current, because the table's thread updates the directory
+/// before it sends a change's result.
 #[derive(Debug)]
 struct DirectoryRows {
     directory: Arc<Directory>,
@@ -45,7 +46,7 @@ impl StoredRows for DirectoryRows {
 }
 
 impl TunnelEngine {
-    /// Drops the core and asks the table for a new life. The answer brings the rows.
+    /// Drops the core and requests a new generation from the table. The reply contains the rows.
     pub(super) fn reclaim(&mut self) {
         self.core = None;
         // A restart has cancelled the remaining Terminate-Requests.
@@ -56,7 +57,7 @@ impl TunnelEngine {
     }
 
     pub(super) fn on_image(&mut self, image: &Image) {
-        // Two cores with the same life would take each other's verdicts for their own.
+        // Two cores with the same generation could not distinguish the results of their proposals.
         if self.life.is_some_and(|life| image.life <= life) {
             return;
         }
@@ -158,14 +159,15 @@ impl TunnelEngine {
         self.begin_life(image);
     }
 
-    /// Repeats the orders that may have been lost with the previous core, and carries out those that have waited.
+    /// Repeats the commands that may have been lost with the previous core, and executes the queued ones.
     fn begin_life(&mut self, image: &Image) {
         if let Some(what) = self.shard.shared.directory.undecodable().of_tunnel(self.id) {
-            // Only the owner can keep the tunnel alive, so leaving it would only hold its addresses and accounting open.
+            // Only the owner can keep the tunnel alive. Leaving it in the table would only block its
+            // addresses and keep its accounting open.
             return self.run(|core, now| core.abandon_undecodable(now, what));
         }
         if self.shard.shared.directory.is_superseded(self.id) {
-            // The order to abandon this tunnel was lost with the previous process.
+            // The command to abandon this tunnel was lost with the previous process.
             self.run(|core, now| core.abandon(now));
         } else if self.give_up {
             self.shard.shared.metrics.count(Counter::PanicLoops);

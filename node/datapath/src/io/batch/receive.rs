@@ -10,50 +10,51 @@ use super::segments::Segments;
 use super::{BATCH, CONTROL, Vectors};
 use crate::io::socket::ShardSocket;
 
-/// Octets that one message holds: more than UDP can carry.
+/// Buffer size per message, which exceeds the largest UDP payload.
 const MESSAGE: usize = 65_535;
 
-/// Octets from the beginning of one buffer to that of the next. A cache finds its sets by the low bits of an address: at
-/// exactly 64 KiB all beginnings would fall into the same few sets, and single datagrams use nothing but the beginnings.
-/// With 1600 octets more, an odd number of cache lines and a little more than an Ethernet frame, the beginnings lie in the
-/// caches as if they followed one another.
+/// Distance in bytes between the starts of consecutive buffers. CPU caches select a set by the low address
+/// bits, so with exactly 64 KiB all buffer starts would compete for the same few sets, and single datagrams
+/// use only the starts. The extra 1600 bytes (an odd number of cache lines, slightly more than an Ethernet
+/// frame) spread the starts as if they were contiguous.
 const STRIDE: usize = 65_536 + 1600;
 
-/// Octets that one system call is to bring at most, so that they are still in the cache when they are judged and written.
+/// Target limit for the bytes per system call, so that the data is still cached when it is processed and
+/// written.
 const BATCH_OCTETS: usize = 256 << 10;
 
-/// Messages that are asked for at least: with the largest they are [`BATCH_OCTETS`].
+/// Minimum number of messages to request. At maximum size, they add up to [`BATCH_OCTETS`].
 const LEAST_MESSAGES: usize = 4;
 
-/// Buffers for received datagrams. Memory is taken from the kernel as far as messages have filled it.
+/// Buffers for received datagrams. The kernel commits only the pages that messages have filled.
 pub(crate) struct ReceiveBatch {
     octets: Vec<u8>,
     vectors: Vectors,
-    /// How many headers the kernel has written to since they were made ready.
+    /// Number of headers that the kernel has modified since they were last reset.
     used: usize,
-    /// How many messages a call asks for.
+    /// Number of messages to request per call.
     wanted: usize,
-    /// The next call asks for one alone.
+    /// Whether the next call requests only one message.
     one: bool,
     lost: u64,
     /// The messages begin with their IP header, as they do on a raw IPv4 socket.
     has_ip_headers: bool,
 }
 
-/// One message: a datagram, or several of one size but a shorter last.
+/// One received message: a single datagram, or several of equal size of which the last may be shorter.
 #[derive(Clone, Debug)]
 pub(crate) struct Received {
     pub(crate) from: SocketAddr,
-    /// The address in the IP header, if the kernel told it.
+    /// The destination address, if the kernel reported it.
     pub(crate) to: Option<IpAddr>,
-    /// TOS or Traffic Class of the IP header; the kernel joins none that differ.
+    /// The TOS or Traffic Class. The kernel merges only datagrams with the same value.
     pub(crate) tos: u8,
     /// The packet mark, if the socket reports it, and the index of the interface on which the message arrived.
     pub(crate) mark: u32,
     pub(crate) interface: u32,
-    /// It was longer than the buffer.
+    /// Whether the message was longer than the buffer.
     pub(crate) truncated: bool,
-    /// Its datagrams, in [`ReceiveBatch::octets`].
+    /// The ranges of the message's datagrams in [`ReceiveBatch::octets`].
     pub(crate) segments: Segments,
 }
 
@@ -68,21 +69,21 @@ impl ReceiveBatch {
             lost: 0,
             has_ip_headers: false,
         };
-        // The vectors never grow, so what the headers point to stays where it is.
+        // The vectors never grow, so the pointers in the headers stay valid.
         for (at, buffer) in batch.octets.chunks_exact_mut(STRIDE).enumerate() {
             batch.vectors.set(at, &mut buffer[..MESSAGE]);
         }
         batch
     }
 
-    /// The next [`ReceiveBatch::receive`] reads one message at most: the kernel does not look for a second, and one that came
-    /// alone is sooner on its way.
+    /// Limits the next [`ReceiveBatch::receive`] to one message. The kernel then does not check for a second,
+    /// which lowers the latency of a single packet.
     pub(crate) fn ask_for_one(&mut self) {
         self.one = true;
     }
 
-    /// Reads what is there and does not wait for more: at most [`BATCH`] messages, fewer while they are large. Returns how
-    /// many; 0 if nothing is there.
+    /// Reads up to [`BATCH`] messages without blocking, or fewer while messages are large. Returns their
+    /// number, which can be 0.
     pub(crate) fn receive(&mut self, socket: &ShardSocket) -> io::Result<usize> {
         self.make_ready();
         self.has_ip_headers = socket.is_raw() && socket.address.is_ipv4();
@@ -91,8 +92,8 @@ impl ReceiveBatch {
         } else {
             self.wanted
         };
-        // SAFETY: every header points to buffers of `self`, which is borrowed through the call; none of them has moved
-        // since `new`, and `most` is not more than there are.
+        // SAFETY: every header points to buffers of `self`, which is borrowed for the whole call. No buffer
+        // has moved since `new`, and `most` does not exceed the number of headers.
         let result = unsafe {
             libc::recvmmsg(
                 socket.as_fd().as_raw_fd(),
@@ -112,20 +113,20 @@ impl ReceiveBatch {
         }
         self.used = result as usize;
         self.adapt();
-        // The kernel's total as it was when a message came: the last one knows most.
+        // Each message carries the kernel's drop counter at its arrival, so the last one is the most recent.
         let last = self.vectors.headers[..self.used].last();
         let dropped = last.and_then(|last| Controls::of(&last.msg_hdr).dropped);
         self.lost = dropped.map_or(0, |total| socket.newly_dropped(total));
         Ok(self.used)
     }
 
-    /// How many messages the kernel had no room for in the socket, from what it said before to what it said with the last
-    /// batch. A large message counts once.
+    /// Returns the number of socket buffer overflows that the last batch newly reported. A GRO message is
+    /// counted once.
     pub(crate) fn lost(&self) -> u64 {
         self.lost
     }
 
-    /// How many datagrams the last call brought.
+    /// Returns the number of datagrams in the last batch.
     #[cfg(test)]
     pub(crate) fn datagrams(&self) -> u64 {
         (0..self.used)
@@ -136,7 +137,8 @@ impl ReceiveBatch {
             .sum()
     }
 
-    /// The message at `at`, below what [`ReceiveBatch::receive`] returned. `None` if its source is no IP address.
+    /// Returns message `at` of the last [`ReceiveBatch::receive`], or `None` if its source is not an IP
+    /// address.
     pub(crate) fn get(&self, at: usize) -> Option<Received> {
         let header = &self.vectors.headers[at];
         let length = (header.msg_len as usize).min(MESSAGE);
@@ -157,12 +159,13 @@ impl ReceiveBatch {
         })
     }
 
-    /// The buffers.
+    /// Returns the memory that holds all receive buffers.
     pub(crate) fn octets(&mut self) -> &mut [u8] {
         &mut self.octets
     }
 
-    /// Gives the kernel back the room in the headers that it has written to. A lone datagram costs one.
+    /// Resets the length fields and flags that the kernel overwrote. Only the used headers are touched, so a
+    /// single datagram is cheap.
     fn make_ready(&mut self) {
         for header in &mut self.vectors.headers[..self.used] {
             header.msg_hdr.msg_namelen = size_of::<sockaddr_storage>() as socklen_t;
@@ -172,7 +175,7 @@ impl ReceiveBatch {
         self.used = 0;
     }
 
-    /// Asks for fewer messages while they are large, for more while they are small.
+    /// Requests fewer messages while they are large, and more while they are small.
     fn adapt(&mut self) {
         let headers = self.vectors.headers[..self.used].iter();
         let octets: usize = headers.map(|header| header.msg_len as usize).sum();
@@ -186,8 +189,9 @@ impl ReceiveBatch {
 
 fn read_address(name: &sockaddr_storage, length: socklen_t) -> Option<SocketAddr> {
     let name: *const sockaddr_storage = name;
-    // SAFETY: the kernel has written an address of `length` octets there, or nothing and then `length` is 0. It is read as
-    // what its family says that it is and only if it is as long; sockaddr_storage is large enough and aligned for both.
+    // SAFETY: the kernel has written an address of `length` bytes, or `length` is 0. The address is cast
+    // according to its family, and only if it is long enough. sockaddr_storage has the size and alignment for
+    // both families.
     unsafe {
         match c_int::from((*name).ss_family) {
             libc::AF_INET if length as usize >= size_of::<sockaddr_in>() => {
@@ -207,28 +211,29 @@ fn read_address(name: &sockaddr_storage, length: socklen_t) -> Option<SocketAddr
     }
 }
 
-/// What the kernel says about a message besides.
+/// The ancillary data of a received message.
 #[derive(Debug, Default)]
 struct Controls {
-    /// Of IP_PKTINFO or IPV6_PKTINFO: the destination address.
+    /// The destination address, from IP_PKTINFO or IPV6_PKTINFO.
     to: Option<IpAddr>,
-    /// Of the same: the arrival interface.
+    /// The arrival interface, from IP_PKTINFO or IPV6_PKTINFO.
     interface: u32,
-    /// Of SO_RCVMARK.
+    /// The packet mark, from SO_RCVMARK.
     mark: u32,
-    /// Of IP_TOS or IPV6_TCLASS.
+    /// The value of IP_TOS or IPV6_TCLASS.
     tos: u8,
-    /// Of UDP_GRO: octets of each datagram but the last.
+    /// The size of each datagram but the last, from UDP_GRO.
     segment: Option<usize>,
-    /// Of SO_RXQ_OVFL: how many messages the socket had no room for since it was opened.
+    /// The socket's total number of buffer overflows, from SO_RXQ_OVFL.
     dropped: Option<u32>,
 }
 
 impl Controls {
     fn of(header: &msghdr) -> Self {
         let mut controls = Self::default();
-        // SAFETY: the kernel has filled `msg_control` and set `msg_controllen`; the macros stay within the two, and a
-        // message of these types carries these structures (read unaligned, as their place is not ours to choose).
+        // SAFETY: the kernel has filled `msg_control` and set `msg_controllen`, and the CMSG macros stay
+        // within those bounds. Each message type carries the structure that it is cast to. The reads are
+        // unaligned because the kernel chooses the offsets.
         unsafe {
             let mut message = libc::CMSG_FIRSTHDR(header);
             while !message.is_null() {
@@ -276,7 +281,7 @@ mod tests {
     use super::*;
     use crate::io::SocketGroup;
 
-    /// A socket of a shard, and one of a LAC.
+    /// Opens a shard's socket and a LAC's socket.
     fn sockets(listen: &str) -> (ShardSocket, UdpSocket) {
         let group = SocketGroup::open(&[listen.parse().expect("an address")], 1).expect("a free port");
         let socket = group.into_shards().into_iter().flatten().next();
@@ -324,7 +329,7 @@ mod tests {
         come_as_one("[::1]:0");
     }
 
-    /// Headers that the kernel has written to are made ready again: a message that says less after one that said more.
+    /// Alternates messages with more and with less ancillary data.
     #[test]
     fn nothing_of_the_batch_before_is_left() {
         let (socket, lac) = sockets("[::1]:0");

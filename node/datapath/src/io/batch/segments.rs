@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-/// Where the datagrams of one message are, in the order in which they came. All have the same size but the last, which may
-/// be shorter; a single one may be empty.
+/// Iterates over the buffer ranges of a message's datagrams, in arrival order. All have the same size, except
+/// that the last may be shorter. A single datagram may be empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Segments {
     left: Range<usize>,
@@ -12,7 +12,7 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    /// What is at `place`, cut into pieces of `size` octets.
+    /// Splits the range `place` into datagrams of `size` bytes.
     pub(crate) fn new(place: Range<usize>, size: usize) -> Self {
         Self {
             empty: place.is_empty(),
@@ -21,12 +21,12 @@ impl Segments {
         }
     }
 
-    /// Octets of each but the last.
+    /// Returns the size of each datagram but the last.
     pub(crate) fn size(&self) -> usize {
         self.size
     }
 
-    /// How many there are.
+    /// Returns the number of remaining datagrams.
     pub(crate) fn datagrams(&self) -> usize {
         self.left.len().div_ceil(self.size) + usize::from(self.empty)
     }

@@ -43,36 +43,40 @@ mod bursts;
 
 const LOG_TARGET: &str = "holdfast::io::batch::send";
 
-/// Octets of a packet buffer that is to be sent: room for headers, then the packet.
+/// Size of a send slot: headroom plus the largest packet.
 const SEND_SLOT: usize = HEADROOM + MAX_DATAGRAM;
-/// Octets of the largest packet that the TUN gives, with what stands in front of it.
+/// Buffer space for one read from the TUN device: the virtio-net header and the largest packet.
 const READ_ROOM: usize = VNET_HEADER + 65_535;
-/// Octets of packets that may wait to be sent before there is no room to read another. A quarter of a core's second cache.
+/// Bytes of queued packets above which no further packet can be read. This is a quarter of a core's L2 cache.
 pub(crate) const PACKETS: usize = 256 * 1024;
-/// Where the headers of a large packet's packets begin. The last packet may be a large one that needs slots behind it.
+/// Offset of the area for the headers of GSO segments. Before it, there is space for a final GSO packet and a
+/// slot after that.
 const HEADERS: usize = PACKETS + READ_ROOM + SEND_SLOT;
-/// Octets for them. Enough for a thousand of the usual length.
+/// Size of the header area, enough for a thousand headers of typical length.
 const HEADER_ROOM: usize = 64 * 1024;
 
-/// Messages in a row that a socket has refused as bursts and taken one by one, after which it gets no more bursts for a while.
+/// GSO is suspended on a socket after this many consecutive bursts were rejected but succeeded as single
+/// datagrams.
 const REFUSALS: u8 = 8;
-/// Datagrams until it is tried again: the way to one LAC may have been bad for a moment. One try costs a system call.
+/// Number of datagrams after which GSO is tried again, because a problem on the path to one LAC may be
+/// temporary. Each try costs one system call.
 const TRY_AGAIN_AFTER: u32 = 100_000;
 
-/// Datagrams that are kept because the interface they leave by takes none of their size: a round brings more of one sender only in bursts,
-/// and what he hears of one counts for all. The others are counted as [`Flushed::too_big`].
+/// Maximum number of datagrams that are kept after exceeding the egress interface's MTU. More than that occur
+/// only in bursts from one sender, for which a single ICMP error is enough. The rest are counted in
+/// [`Flushed::too_big`].
 const TOO_BIG_KEPT: usize = 64;
 
-/// All shards have the same kernel.
+/// Logs the lack of UDP GSO once for all shards.
 static SAID: Once = Once::new();
 
 /// Datagrams collected to be sent.
 pub(crate) struct SendBatch {
     data: Vec<u8>,
-    /// Where the next packet goes, and from where on at the least.
+    /// Offset for the next packet. After a flush it is reset to `held`, the end of a held GSO packet.
     used: usize,
     held: usize,
-    /// Where the next header goes.
+    /// Offset for the next segment header.
     headers: usize,
     bursts: Bursts,
     vectors: Vectors,
@@ -81,31 +85,32 @@ pub(crate) struct SendBatch {
     too_big: Vec<Vec<u8>>,
 }
 
-/// Whether a socket takes bursts.
+/// The UDP GSO state of one socket.
 #[derive(Clone, Copy, Debug)]
 struct Segmentation {
     segments: usize,
-    /// Bursts refused since the last one that was not.
+    /// Number of consecutive rejected bursts.
     refusals: u8,
-    /// Datagrams to be sent one by one before bursts are tried again; 0 if they are not held back.
+    /// Number of datagrams to send singly before GSO is tried again, or 0 if GSO is not suspended.
     held_back: u32,
 }
 
-/// What one call needs besides the data. The pointers are written anew before each.
+/// The address, ancillary data, iovec and header arrays for sendmmsg(2). The pointers are set before each
+/// call.
 struct Vectors {
     names: Vec<sockaddr_storage>,
     controls: Vec<ControlBuffer>,
-    /// Octets of the control messages that stand before that which tells the segments' size.
+    /// Length of each message's ancillary data without the final UDP_SEGMENT entry.
     plain_controls: Vec<usize>,
     iovecs: Vec<iovec>,
     headers: Vec<mmsghdr>,
 }
 
-/// What a flush did.
+/// The result of a flush.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flushed {
     pub(crate) sent: u64,
-    /// Datagrams larger than the MTU of the interface they leave by, that were not kept.
+    /// Datagrams that exceeded the egress interface's MTU and were not kept.
     pub(crate) too_big: u64,
     /// Datagrams that the kernel refused for another reason. None is tried again.
     pub(crate) failed: u64,
@@ -114,7 +119,7 @@ pub(crate) struct Flushed {
 }
 
 impl SendBatch {
-    /// For datagrams that leave by `sockets`.
+    /// Creates a batch for sending on `sockets`.
     pub(crate) fn new(sockets: &[ShardSocket]) -> Self {
         let segmentation = |socket| Segmentation {
             segments: if knows_segments(socket) { SEGMENTS } else { 1 },
@@ -148,12 +153,12 @@ impl SendBatch {
         }
     }
 
-    /// How many of the UDP sockets do not send several datagrams at once.
+    /// Returns the number of UDP sockets without GSO support.
     pub(crate) fn lacks(&self) -> usize {
         self.lacking
     }
 
-    /// Whether there may be no room for one more datagram in a slot.
+    /// Returns whether the batch must be flushed before another slot is used.
     pub(crate) fn is_full(&self) -> bool {
         self.bursts.is_full() || self.used + SEND_SLOT > HEADERS
     }
@@ -168,19 +173,20 @@ impl SendBatch {
         &mut self.data[self.used..self.used + SEND_SLOT]
     }
 
-    /// The buffer for the next packet from the TUN, which begins at [`VNET_HEADER`] there.
+    /// Returns the buffer for the next read from the TUN device. The packet will start at offset
+    /// [`VNET_HEADER`].
     pub(crate) fn read_room(&mut self) -> &mut [u8] {
         &mut self.data[self.used..self.used + READ_ROOM]
     }
 
-    /// Moves the packet of `length` octets that was read to its place in [`SendBatch::slot`], behind [`HEADROOM`].
+    /// Moves the packet of `length` bytes that was just read to offset [`HEADROOM`] of [`SendBatch::slot`].
     pub(crate) fn move_to_slot(&mut self, length: usize) {
         let slot = &mut self.data[self.used..];
         slot.copy_within(VNET_HEADER..VNET_HEADER + length, HEADROOM);
     }
 
-    /// The datagram at `octets` in the buffer that [`SendBatch::slot`] gives is to leave. With `in_order` it does so behind all
-    /// that were pushed in order before, whatever their destination.
+    /// Queues the datagram at range `octets` of [`SendBatch::slot`]. With `in_order`, it is sent after all
+    /// earlier in-order datagrams, regardless of their destination.
     pub(crate) fn push(&mut self, destination: &Destination, octets: Range<usize>, in_order: bool) {
         let piece = self.used + octets.start..self.used + octets.end;
         self.used = piece.end;
@@ -188,7 +194,8 @@ impl SendBatch {
         self.bursts.add(destination, &[piece], segments, in_order);
     }
 
-    /// The most datagrams in one burst. IPsec refuses bursts, and its refusals would turn them off for all LACs.
+    /// Returns the maximum number of datagrams per burst. IPsec gets 1, because it rejects bursts, and those
+    /// failures would suspend GSO for all LACs.
     fn segments(&self, destination: &Destination) -> usize {
         match destination.via {
             Via::Plain if !destination.exceeds_path => self.sockets[destination.socket].segments,
@@ -196,8 +203,8 @@ impl SendBatch {
         }
     }
 
-    /// Keeps the large packet of `length` octets that was read where it is, whatever is sent meanwhile. Until
-    /// [`SendBatch::release`] slots are behind it. Returns where it begins.
+    /// Pins the GSO packet of `length` bytes that was just read, so that it survives flushes, and returns its
+    /// offset. Slots are placed after it until [`SendBatch::release`].
     pub(crate) fn hold(&mut self, length: usize) -> usize {
         let at = self.used + VNET_HEADER;
         self.used = at + length;
@@ -209,13 +216,13 @@ impl SendBatch {
         self.held = 0;
     }
 
-    /// Whether packets of `split` may be pushed right now.
+    /// Returns whether a segment of `split` can be pushed without a flush.
     pub(crate) fn has_room_for(&self, split: &Split) -> bool {
         !self.bursts.is_full() && self.headers + HEADROOM + split.headers() <= self.data.len()
     }
 
-    /// Packet `number` of the held large packet at `at` is to leave, `lead` before it. Returns its octets without that. There
-    /// must be room.
+    /// Queues segment `number` of the held GSO packet at `at`, preceded by the headers in `lead`. Returns the
+    /// segment's length without `lead`. [`SendBatch::has_room_for`] must be true.
     pub(crate) fn push_part(
         &mut self,
         destination: &Destination,
@@ -239,8 +246,8 @@ impl SendBatch {
         length
     }
 
-    /// Copies packet `number` of the held large packet at `at` to its place in [`SendBatch::slot`], behind [`HEADROOM`].
-    /// Returns its octets. The batch must not be full.
+    /// Copies segment `number` of the held GSO packet at `at` to offset [`HEADROOM`] of [`SendBatch::slot`],
+    /// and returns its length. The batch must not be full.
     pub(crate) fn copy_part(&mut self, split: &Split, number: usize, at: usize) -> usize {
         let (packets, slot) = self.data.split_at_mut(self.used);
         let out = &mut slot[HEADROOM..];
@@ -250,12 +257,12 @@ impl SendBatch {
         length
     }
 
-    /// Datagrams that were too large for the interface they were to leave by, since this was last asked.
+    /// Takes the datagrams that have exceeded their egress interface's MTU since the last call.
     pub(crate) fn take_too_big(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.too_big)
     }
 
-    /// Sends all. A datagram that the kernel does not take is lost, as on any full link.
+    /// Sends all queued datagrams. Those that the kernel rejects are lost, as on any congested link.
     pub(crate) fn flush(&mut self, sockets: &[ShardSocket]) -> Flushed {
         let mut flushed = Flushed::default();
         self.bursts.sort();
@@ -308,11 +315,12 @@ impl SendBatch {
         self.headers = HEADERS;
     }
 
-    /// The kernel did not take burst `at`. If that may be because it is one, its datagrams are sent one by one.
+    /// Handles a send error for burst `at`. If GSO may be the cause, sends its datagrams one by one.
     fn refused(&mut self, at: usize, error: &io::Error, socket: &ShardSocket, flushed: &mut Flushed) {
         let burst = &self.bursts.all()[at];
         let kind = error.raw_os_error();
-        // Nothing in such a datagram says where its packet begins, so it cannot be judged again.
+        // An L2TPv3 datagram does not show where its inner packet starts, so the packet cannot be
+        // reprocessed.
         if socket.is_raw() && kind == Some(libc::EMSGSIZE) {
             return flushed.too_big += 1;
         }
@@ -326,7 +334,7 @@ impl SendBatch {
         let mut refused: Option<(usize, io::Error)> = None;
         let mut sent = 0;
         for datagram in burst.each(self.bursts.sorted()) {
-            // Those of one size fare alike.
+            // A datagram of the same size would fail in the same way.
             if let Some((_, error)) = refused.as_ref().filter(|(size, _)| *size == datagram.len()) {
                 count(&self.data, &datagram, error, flushed, &mut self.too_big);
                 continue;
@@ -360,21 +368,21 @@ impl SendBatch {
 }
 
 impl Segmentation {
-    /// The kernel took so many datagrams.
+    /// Records a successful send. `bursts` is set if it used GSO.
     fn took(&mut self, datagrams: usize, bursts: bool) {
         if bursts {
             self.refusals = 0;
         } else if self.held_back > 0 {
             self.held_back = self.held_back.saturating_sub(datagrams as u32);
             if self.held_back == 0 {
-                // One more refusal and they are held back again.
+                // A single further failure suspends GSO again.
                 (self.segments, self.refusals) = (SEGMENTS, REFUSALS - 1);
             }
         }
     }
 }
 
-/// Counts a datagram that the kernel did not take, or keeps it, if it was too large and there is room.
+/// Counts a datagram that the kernel rejected. An oversized one is kept instead, up to a limit.
 fn count(
     data: &[u8],
     datagram: &Datagram,
@@ -394,7 +402,7 @@ fn count(
 
 impl Vectors {
     fn new() -> Self {
-        // SAFETY: these are plain data for which zero is a value.
+        // SAFETY: these are plain C structs, for which all-zero bytes are valid.
         let (name, iov, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed(), std::mem::zeroed()) };
         Self {
             names: vec![name; MESSAGES],
@@ -405,14 +413,15 @@ impl Vectors {
         }
     }
 
-    /// A header for each of `bursts`, whose ranges are of `data`.
+    /// Builds one message header per burst, pointing into `data`.
     fn point(&mut self, data: &[u8], bursts: &Bursts) {
         for (iovec, piece) in self.iovecs.iter_mut().zip(bursts.sorted()) {
             *iovec = vector(&data[piece.clone()]);
         }
         for (at, burst) in bursts.all().iter().enumerate() {
             let pieces = burst.pieces();
-            // SAFETY: msghdr is plain data for which zero is a value (musl has private padding in it).
+            // SAFETY: all-zero bytes are a valid msghdr. (A struct literal is not possible: musl has private
+            // padding fields.)
             let mut header: msghdr = unsafe { std::mem::zeroed() };
             header.msg_iov = self.iovecs[pieces.clone()].as_mut_ptr();
             header.msg_iovlen = pieces.len() as _;
@@ -454,7 +463,7 @@ impl Vectors {
         }
     }
 
-    /// Fills in the address and the control messages of header `at`.
+    /// Fills in the address and the ancillary data of header `at`.
     fn write_destination(&mut self, at: usize, destination: &Destination) {
         let address = SockAddr::from(destination.to);
         // SAFETY: a SockAddr holds a whole sockaddr_storage.
@@ -469,7 +478,7 @@ impl Vectors {
         header.msg_controllen = used as _;
     }
 
-    /// What header `at` points to is to be cut into datagrams of `size` octets.
+    /// Adds UDP_SEGMENT to header `at`, so that the kernel splits the message into datagrams of `size` bytes.
     fn write_segment(&mut self, at: usize, size: u16) {
         let control = &mut self.controls[at].0;
         let used = self.plain_controls[at];
@@ -478,7 +487,8 @@ impl Vectors {
     }
 }
 
-/// The kernel only reads what is sent.
+/// Builds an iovec for sending. The cast to a mutable pointer is harmless, because the kernel only reads the
+/// data.
 fn vector(data: &[u8]) -> iovec {
     iovec {
         iov_base: data.as_ptr().cast_mut().cast(),
@@ -486,7 +496,7 @@ fn vector(data: &[u8]) -> iovec {
     }
 }
 
-/// Writes the mark, the TOS, the source address and the interface; returns how many octets they take.
+/// Writes the ancillary data for the mark, TOS, source address and interface, and returns its length.
 fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> usize {
     let tos = c_int::from(destination.tos);
     let (used, interface) = match destination.via {
@@ -531,7 +541,7 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
     }
 }
 
-/// Whether the kernel knows UDP_SEGMENT. One that does not would send a burst as one datagram.
+/// Returns whether the socket supports UDP_SEGMENT. A kernel without it would send a burst as one datagram.
 fn knows_segments(socket: &ShardSocket) -> bool {
     let mut size: c_int = 0;
     let mut length = size_of::<c_int>() as libc::socklen_t;

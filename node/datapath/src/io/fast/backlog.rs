@@ -3,19 +3,19 @@
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-/// How many may wait; whoever has one more waits himself.
+/// Maximum queue length. Beyond it, the producer blocks.
 const WAITING_MAX: usize = 262_144;
 
-/// See the module.
+/// A queue that buffers items until it is released.
 #[derive(Debug)]
 pub struct Backlog<T> {
-    /// `None`: nothing has to wait any more.
+    /// The queued items, or `None` after the release.
     waiting: Mutex<Option<Vec<T>>>,
     has_room: Condvar,
 }
 
 impl<T> Backlog<T> {
-    /// Everything has to wait.
+    /// Creates a backlog that queues all items.
     pub fn new() -> Self {
         Self {
             waiting: Mutex::new(Some(Vec::new())),
@@ -23,7 +23,7 @@ impl<T> Backlog<T> {
         }
     }
 
-    /// Keeps an item; gives it back if it need not wait.
+    /// Queues `item`, or returns it if the backlog has been released.
     pub fn keep(&self, item: T) -> Option<T> {
         let is_full = |waiting: &mut Option<Vec<T>>| {
             waiting
@@ -40,7 +40,7 @@ impl<T> Backlog<T> {
         }
     }
 
-    /// Hands over all that waits, and what comes meanwhile. Nothing has to wait then.
+    /// Passes all queued items to `take`, including those that arrive meanwhile. Later items are not queued.
     pub fn release(&self, mut take: impl FnMut(T)) {
         loop {
             let mut waiting = self.lock();

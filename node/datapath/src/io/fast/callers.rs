@@ -8,28 +8,28 @@ use crate::dataplane::ForwardingTable;
 use crate::dataplane::ipsec::Protection;
 use crate::dataplane::table::Tunnel;
 
-/// LACs whose routes are asked for at each look. Beyond them there is hardly one behind another card; if there is, its packets are counted as
-/// `port`.
+/// Maximum number of LACs whose routes are looked up per poll. Further LACs are unlikely to use another NIC;
+/// if one does, its packets are counted as `port`.
 const LACS_MAX: usize = 4096;
-/// Sessions of each tunnel that are looked at for an address.
+/// Number of sessions per tunnel to search for a sample address.
 const SESSIONS_LOOKED_AT: usize = 4;
 
-/// See the module.
+/// The addresses of connected LACs and of sample subscribers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Callers {
-    /// Our address of each tunnel, and its LAC's.
+    /// The local address and the LAC's address of each tunnel.
     pub lacs: BTreeSet<(Option<IpAddr>, IpAddr)>,
-    /// An address of some subscriber, of each family that there is.
+    /// One subscriber address for each address family in use.
     pub subscribers: Vec<IpAddr>,
 }
 
 impl Callers {
-    /// Of the forwarding table.
+    /// Collects the addresses from the forwarding table.
     pub fn of(table: &ForwardingTable) -> Self {
         let mut callers = Self::default();
         let (mut of_ipv4, mut of_ipv6) = (None, None);
         for id in 1..=u16::MAX {
-            // The fast path leaves out tunnels with IPsec, whose routes may use an interface that it cannot.
+            // Tunnels with IPsec use the slow path, and their routes may use an interface that XDP cannot.
             let is_plain = |tunnel: &&Tunnel| tunnel.protection == Protection::Plain;
             let Some(tunnel) = table.tunnel(id).filter(is_plain) else {
                 continue;

@@ -28,32 +28,33 @@ const NOT_SHAPING: &[&str] = &[
     "sfq",
 ];
 
-/// The LACs, or the internet.
+/// The routes to one side of the LNS: the LACs or the internet.
 #[derive(Debug)]
 pub struct Side {
-    /// As it appears in messages.
+    /// The name used in messages.
     pub name: &'static str,
-    /// The next hops of the routes to it.
+    /// The next hops of the routes to this side.
     pub hops: BTreeSet<Hop>,
     /// Whether the session table has tunnels or subscribers that need these routes.
     pub is_in_use: bool,
 }
 
-/// An interface that a route may name, and how a frame leaves by it.
+/// An egress interface of routes, with the NIC and VLAN on which its frames are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Exit {
-    /// Its index.
+    /// The interface index.
     pub interface: u32,
-    /// The card below it.
+    /// The index of the underlying NIC.
     pub card: u32,
-    /// The VLAN on the card.
+    /// The VLAN ID, if the interface is a VLAN.
     pub vlan: Option<u16>,
 }
 
-/// The usable NICs behind the routes of all sides that have routes. `unfit` says why a NIC cannot be used.
+/// Returns the usable NICs for the routes of all sides. `unfit` returns the reason if a NIC cannot be used.
 ///
 /// # Errors
-/// Why none of a side's routes uses such a NIC. All packets take the slow path then, so the program is useless on the other NICs.
+/// A side has routes, but none through a usable NIC. All packets then take the slow path, so the XDP program
+/// is useless on the other NICs.
 pub fn choose(
     sides: &[Side],
     links: &[Link],
@@ -109,10 +110,10 @@ pub fn is_named(card: u32, names: &[String], links: &[Link]) -> bool {
     listed.any(|link| link.index == card || link.vlan.is_some() && link.below == Some(card))
 }
 
-/// The NIC below an interface.
+/// Returns the underlying NIC of an interface, if the fast path can use it.
 ///
 /// # Errors
-/// Why the fast path cannot send through that interface.
+/// The reason why the fast path cannot send through that interface.
 pub fn usable(
     interface: u32,
     links: &[Link],
@@ -132,10 +133,10 @@ fn fit(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, Stri
     }
 }
 
-/// The card that carries what leaves by an interface.
+/// Returns the NIC that transmits an interface's frames.
 ///
 /// # Errors
-/// Why there is none that a program could use.
+/// The XDP program does not support this kind of interface.
 pub fn below(interface: u32, links: &[Link]) -> Result<&Link, String> {
     let find = |index: u32| links.iter().find(|link| link.index == index);
     let Some(link) = find(interface) else {
@@ -190,8 +191,8 @@ fn bond_problem(card: &Link, is_tagged: bool) -> Option<String> {
     problem.map(|problem| format!("{name}: {problem}"))
 }
 
-/// Describes a qdisc that shapes what leaves by an interface: on the interface itself, on its VLAN parent, or on
-/// a bond member below them.
+/// Describes the qdisc that shapes an interface's egress traffic, if any: on the interface itself, its VLAN
+/// parent or a bond member.
 pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
     let link = links.iter().find(|link| link.index == interface)?;
     if let Some(qdisc) = link
@@ -212,7 +213,7 @@ pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
     lower.into_iter().find_map(|lower| shaping(lower, links))
 }
 
-/// Why a VLAN on a card is not among its [`exits`], if there is such a VLAN.
+/// Returns the reason if any VLAN on the NIC is missing from its [`exits`].
 fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
     let mut vlans = links
         .iter()
@@ -220,7 +221,7 @@ fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
     vlans.find_map(|vlan| below(vlan.index, links).err())
 }
 
-/// The ways out by a card: itself, and the VLANs on it.
+/// Returns the egress interfaces of a NIC: the NIC itself and its VLANs.
 pub fn exits(card: u32, links: &[Link]) -> Vec<Exit> {
     let on_it = links
         .iter()
@@ -234,7 +235,8 @@ pub fn exits(card: u32, links: &[Link]) -> Vec<Exit> {
         .collect()
 }
 
-/// The interfaces at which a program sees what comes by a card: the members of a bond, or the card itself.
+/// Returns the interfaces on which the XDP program sees a NIC's frames: the members of a bond, or else the
+/// NIC itself.
 pub fn ears(card: &Link, links: &[Link]) -> Vec<u32> {
     if card.kind != "bond" {
         return vec![card.index];
@@ -365,7 +367,7 @@ mod tests {
 
     #[test]
     fn a_bond_is_used_only_if_xdp_can_use_all_its_members() {
-        // The remedy, without and with a VLAN.
+        // Each case has the expected advice without and with a VLAN.
         let cases = [
             ("802.3ad", "layer2", [None, None]),
             ("802.3ad", "encap3+4", [None, None]),

@@ -1,7 +1,8 @@
-//! Disposes of the maps in which the program of an earlier process looked up its sessions.
+//! Empties the session lookup maps of a previous process's XDP program in the background.
 //!
-//! The kernel frees such a map without yielding its CPU, which takes most of a second for 500,000 sessions. A packet thread that
-//! waits for that CPU would get its node withdrawn. Deleting the entries one by one takes longer, but delays nothing.
+//! The kernel frees such a map without yielding its CPU, which takes most of a second for 500,000 sessions.
+//! If a packet thread had to wait for that CPU, the node's routes would be withdrawn. Deleting the entries
+//! one by one takes longer, but delays nothing.
 
 use std::fs::File;
 use std::io;
@@ -17,7 +18,7 @@ const LOG_TARGET: &str = "holdfast::io::fast::disposal";
 
 /// The lowest priority of an ordinary thread.
 const NICEST: libc::c_int = 19;
-/// The prefix length and an IPv4 address.
+/// Size of an IPv4 trie key: the prefix length and the address.
 const PREFIX4_KEY_BYTES: u32 = 8;
 /// Deletions between two pauses. The kernel frees deleted entries later, in RCU callbacks that ignore this thread's
 /// priority, so a low priority alone does not limit that work.
@@ -30,7 +31,7 @@ pub fn dispose_of(maps: Vec<Arc<File>>) {
         return;
     }
     let work = move || {
-        // SAFETY: it takes only integers. On Linux, it changes only the calling thread.
+        // SAFETY: the call takes only integers. On Linux, it affects only the calling thread.
         unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICEST) };
         for error in maps.iter().filter_map(|map| empty(map).err()) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot empty a BPF map of the previous process");

@@ -1,5 +1,5 @@
-//! The addresses that the configuration names. Their routes tell which NICs need the XDP program before the first call
-//! arrives.
+//! Collects the LAC, router and pool addresses from the configuration. Their routes show which NICs need the
+//! XDP program before the first call arrives.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use crate::config::{Config, LacIpsec};
 /// Bounds the route lookups of each poll.
 const PREFIXES_MAX: usize = 1024;
 
-/// See the module.
+/// The configured addresses and trunks that determine NIC selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
     /// The `[anycast]` neighbours. Their NICs are known even before BGP has installed any route.
@@ -23,7 +23,7 @@ pub struct Expected {
 }
 
 impl Expected {
-    /// Collects them.
+    /// Extracts the addresses from the configuration.
     pub fn of(config: &Config) -> Self {
         let allowed = config
             .lacs

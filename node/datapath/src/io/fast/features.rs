@@ -7,7 +7,7 @@ use std::io;
 
 use crate::io::netlink::{NESTED, Netlink, Request, attribute, attributes};
 
-/// genetlink.h and netdev.h, where libc has none of them.
+/// Constants from genetlink.h and netdev.h that libc lacks.
 const CONTROLLER: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
 const FAMILY_ID: u16 = 1;
@@ -15,27 +15,30 @@ const FAMILY_NAME: u16 = 2;
 const GET_DEVICE: u8 = 1;
 const DEVICE: u16 = 1;
 const XDP_FEATURES: u16 = 3;
-/// ethtool_netlink.h.
+/// Constants from ethtool_netlink.h.
 const GET_OFFLOADS: u8 = 11;
 const HEADER: u16 = 1;
 const ACTIVE: u16 = 4;
 /// NETDEV_XDP_ACT_BASIC and NETDEV_XDP_ACT_NDO_XMIT.
 const RUNS_PROGRAMS: u64 = 1;
 const SENDS_REDIRECTED: u64 = 4;
-/// `struct genlmsghdr` in octets.
+/// Size of `struct genlmsghdr`.
 const COMMAND_HEADER: usize = 4;
 
-/// Whether the driver supports native XDP in its current configuration. `None` if the kernel does not say.
+/// Returns whether the driver supports native XDP in its current configuration, or `None` if the kernel does
+/// not report it.
 pub fn runs_programs(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & RUNS_PROGRAMS != 0)
 }
 
-/// Whether an interface can transmit redirected frames. `None` if the kernel does not say.
+/// Returns whether an interface can transmit XDP-redirected frames, or `None` if the kernel does not report
+/// it.
 pub fn sends_redirected(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & SENDS_REDIRECTED != 0)
 }
 
-/// Whether an interface removes VLAN tags before an XDP program sees the frame. `None` if the kernel does not say.
+/// Returns whether an interface strips VLAN tags before an XDP program sees the frame, or `None` if the
+/// kernel does not report it.
 pub fn strips_tags(interface: u32) -> Option<bool> {
     let (mut netlink, family) = open(b"ethtool\0")?;
     let header = attributes(&[(DEVICE, interface.to_ne_bytes().to_vec())]);
@@ -71,7 +74,7 @@ fn features(interface: u32) -> Option<u64> {
     features.try_into().ok().map(u64::from_ne_bytes)
 }
 
-/// Sends a command with one attribute; the one that is wanted of the answer.
+/// Sends a generic netlink command with one attribute, and returns the attribute `wanted` from the reply.
 fn ask(
     netlink: &mut Netlink,
     (family, command): (u16, u8),

@@ -1,9 +1,9 @@
-//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and opens
-//! those that pass the test.
+//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and
+//! enables forwarding through (*opens*) those that pass the ARP test.
 //!
-//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is allowed, and a
-//! NIC keeps the program from then on. Opening and closing only change a map. The program looks up routes itself, so a
-//! poll may be a few seconds late.
+//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is
+//! allowed, and a NIC keeps the program from then on. Opening and closing only change a map. The program
+//! looks up routes itself, so a poll may be a few seconds late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,15 +26,15 @@ const LOG_TARGET: &str = "holdfast::io::fast::follow";
 
 /// The time between two polls.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The same while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
+/// The poll interval while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
 const SOON: Duration = Duration::from_secs(1);
 const SOON_POLLS: u32 = 30;
-/// Consecutive polls without an answer from the kernel, after which all exits are closed.
+/// All egress interfaces are closed after this many consecutive polls without an answer from the kernel.
 const BLIND_POLLS: u32 = 3;
 /// The largest MTU at which a frame fits into one buffer. Older drivers refuse a program above it.
 const PLAIN_MTU: u32 = 3000;
 
-/// See the module.
+/// Keeps the XDP program attached to, and enabled on, the right NICs.
 pub struct Follower {
     /// The interfaces that the operator has listed. If empty, the routes decide.
     named: Vec<String>,
@@ -50,7 +50,7 @@ pub struct Follower {
     refused: BTreeMap<u32, Refusal>,
     /// The NICs whose links were reset since [`Self::take_reset`].
     reset: Vec<String>,
-    /// Why the kernel sends no probes, once it has refused one.
+    /// The error, once the kernel has denied permission to send ARP probes.
     no_probes: Option<String>,
     /// Consecutive polls without an answer from the kernel.
     blind: u32,
@@ -58,7 +58,7 @@ pub struct Follower {
     unsettled: u32,
 }
 
-/// A NIC that has the program.
+/// A NIC that has the XDP program attached.
 #[derive(Debug, Default)]
 struct Card {
     /// Whether detaching the program would reset the link.
@@ -77,9 +77,9 @@ struct Refusal {
 /// The NICs that need the program.
 #[derive(Debug)]
 struct Choice {
-    /// Those that are listed, or that the routes to the tunnels' LACs and to the internet use.
+    /// NICs that are listed, or that the routes to the tunnels' LACs and to the internet use.
     used: BTreeSet<u32>,
-    /// Those on which the configuration expects LACs or routers.
+    /// NICs on which the configuration expects LACs or routers.
     expected: BTreeSet<u32>,
     /// Why a listed or expected interface is in neither set.
     why: Option<String>,
@@ -125,14 +125,15 @@ impl Follower {
         let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
         let attempts = if is_urgent { BLIND_POLLS } else { 1 };
         let standing = (0..attempts).find_map(|_| self.settle(callers, resets))?;
-        // Last, so that the first packet that our program handles finds its exit open.
+        // Replace the inherited program last, so that the first packet in the new one finds its egress
+        // interface open.
         for refusing in self.ports.relieve() {
             self.detach(refusing);
         }
         Some(standing)
     }
 
-    /// Takes a new configuration.
+    /// Applies a new configuration.
     pub fn reconfigure(&mut self, expected: Expected) {
         self.expected = expected;
     }
@@ -142,12 +143,12 @@ impl Follower {
         self.trunks.usable = usable;
     }
 
-    /// Gives the NICs that have refused the program another chance.
+    /// Allows a new attempt on the NICs that have rejected the XDP program.
     pub fn forget_refusals(&mut self) {
         self.refused.clear();
     }
 
-    /// The hooks of all NICs that have the program.
+    /// Returns the BPF links of all NICs that have the XDP program.
     pub fn hooks(&self) -> Vec<Hook> {
         let with_state = |hook: &Hook| Hook {
             is_open: self
@@ -159,7 +160,7 @@ impl Follower {
         self.ports.hooks().map(with_state).collect()
     }
 
-    /// Whether closing the hooks would reset a link.
+    /// Returns whether detaching the XDP program would reset any link.
     pub fn resets_on_detach(&self) -> bool {
         self.cards.values().any(|card| card.resets)
     }
@@ -215,7 +216,8 @@ impl Follower {
         Some(standing)
     }
 
-    /// What the fast path would bypass. An operator who lists the interfaces accepts that.
+    /// Describes a host setting that the fast path would bypass, if any. An operator who lists the interfaces
+    /// accepts the bypass.
     fn obstacle(&self, links: &[Link]) -> io::Result<Option<String>> {
         match self.named.is_empty() {
             true => Ok(obstacles::find(&self.tun)?.or_else(|| cards::shaping(self.tun_index, links))),
@@ -251,7 +253,8 @@ impl Follower {
         self.simulates_resets || resets::on_attach(card, links)
     }
 
-    /// Chooses again after each attempt, because one refusal can make the program useless on the other NICs.
+    /// Attaches the XDP program to the selected NICs. Selects again after each attempt, because one failure
+    /// can make the program useless on the other NICs.
     fn attach_all(&mut self, around: &Surroundings, resets: Resets) -> Result<Choice, String> {
         loop {
             let choice = self.choose(around)?;
@@ -323,7 +326,7 @@ impl Follower {
         trunks::is_carried_by(card, &self.expected.trunks, links)
     }
 
-    /// Afterwards the NIC is either in `cards` or in `refused`.
+    /// Tries to attach the XDP program, and records either the NIC or the failure.
     fn attach(&mut self, link: &Link, links: &[Link]) {
         let resets = self.resets(link, links);
         if resets {
@@ -381,7 +384,7 @@ impl Follower {
         let mut cards = Vec::new();
         for index in self.cards.keys().copied().collect::<Vec<_>>() {
             let link = around.link(index).expect("removed NICs have been forgotten");
-            // Listing interfaces switches the checks of the host off, so it must not open any others.
+            // Listing interfaces disables the bypass checks, so unlisted NICs must stay closed.
             if !self.named.is_empty() && !cards::is_named(index, &self.named, &around.links) {
                 self.set_exits(index, Vec::new()).expect("closing cannot fail");
                 continue;
@@ -399,7 +402,7 @@ impl Follower {
         Standing { cards, pending, why }
     }
 
-    /// Opens the exits of a NIC, or closes them and says why.
+    /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
     fn open(&mut self, link: &Link, around: &Surroundings) -> Result<(), String> {
         if self.has_trunk(link, &around.links) {
             let opened = self.open_trunk(link, &around.links);
@@ -458,7 +461,7 @@ impl Follower {
         })
     }
 
-    /// Packets leave a NIC through these exits, and through no others.
+    /// Opens exactly these egress interfaces of a NIC, and closes its others.
     fn set_exits(&mut self, index: u32, exits: Vec<Exit>) -> Result<(), String> {
         let card = self.cards.get_mut(&index).expect("it has the program");
         let exits = BTreeSet::from_iter(exits);
@@ -473,7 +476,7 @@ impl Follower {
         Ok(())
     }
 
-    /// All packets take the slow path. The NICs keep the program.
+    /// Sends all packets to the slow path. The XDP program stays attached.
     fn close_all(&mut self, why: String) -> Standing {
         let open = self
             .cards

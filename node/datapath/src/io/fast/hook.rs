@@ -6,21 +6,21 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd};
 use std::sync::Arc;
 
-/// linux/bpf.h and linux/if_link.h, where libc has none of them.
+/// Constants from linux/bpf.h and linux/if_link.h that libc lacks.
 const LINK_CREATE: u32 = 28;
 const LINK_UPDATE: u32 = 29;
 const LINK_DETACH: u32 = 34;
 const XDP: u32 = 37;
 const IN_DRIVER: u32 = 4;
 
-/// See the module.
+/// The attachment of an XDP program to one NIC.
 #[derive(Clone, Debug)]
 pub struct Hook {
     /// Index of the interface.
     pub card: u32,
-    /// The link.
+    /// The descriptor of the BPF link.
     pub link: Arc<File>,
-    /// Whether packets leave by the card.
+    /// Whether the fast path sends packets through this NIC.
     pub is_open: bool,
 }
 
@@ -30,7 +30,7 @@ impl Hook {
         let link = bpf(LINK_CREATE, &[number(&program), card, XDP, IN_DRIVER])?;
         Ok(Self {
             card,
-            // SAFETY: the kernel has just made it for us.
+            // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             link: Arc::new(unsafe { File::from_raw_fd(link) }),
             is_open: false,
         })
@@ -41,9 +41,9 @@ impl Hook {
         bpf(LINK_UPDATE, &[number(&self.link), number(&program)]).map(drop)
     }
 
-    /// The card has no program any more, whoever else has the descriptor.
+    /// Detaches the program, even if another process holds the descriptor.
     pub(super) fn release(self) {
-        // It may have gone with the card.
+        // The link may already have been removed with the NIC.
         let _ = bpf(LINK_DETACH, &[number(&self.link)]);
     }
 }
@@ -53,7 +53,8 @@ fn number(descriptor: &impl AsFd) -> u32 {
 }
 
 fn bpf(command: u32, attributes: &[u32]) -> io::Result<i32> {
-    // SAFETY: for these commands the kernel reads as many octets as it is told, none of which is a pointer, and takes the others for zeros.
+    // SAFETY: for these commands, the kernel reads only the given number of bytes, which contain no pointers,
+    // and treats the remaining fields as zero.
     let result = unsafe {
         libc::syscall(
             libc::SYS_bpf,

@@ -25,12 +25,12 @@ use crate::dataplane::protect::Protected;
 use crate::dataplane::rate::FastAggregates;
 use crate::io::memory::Mapping;
 
-/// Compiled by `node/bpf/build.sh`.
+/// The BPF object file, compiled by `node/bpf/build.sh`.
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/fast.bpf.o");
 pub(super) const PROGRAM: &str = "fast";
-/// Sends a frame as [`PROGRAM`] does.
+/// The program for ARP probes. It redirects a frame in the same way as [`PROGRAM`].
 pub(super) const PROBE: &str = "probe";
-/// What became of packets, in the order of `enum outcome` of `fast.h`.
+/// The names of the per-packet outcomes, in the order of `enum outcome` in `fast.h`.
 pub const OUTCOMES: [&str; 22] = [
     "fast",
     "not_ours",
@@ -64,14 +64,15 @@ const ONWARD_TO: u32 = DOWN + 1;
 /// The index of `LAST_KNOWN`.
 const LAST_KNOWN: u32 = ONWARD_TO + 1;
 
-/// Packets since the start.
+/// The XDP program's packet counters since it was loaded.
 #[derive(Clone, Debug, Default)]
 pub struct Counted {
-    /// In the order of [`OUTCOMES`].
+    /// Packets per outcome, in the order of [`OUTCOMES`].
     pub outcomes: Vec<u64>,
-    /// Forwarded from subscribers. What goes from tunnel to tunnel counts here and there, as on the slow path.
+    /// Packets forwarded from subscribers. As on the slow path, tunnel-switched packets are included in both
+    /// `up` and `down`.
     pub up: u64,
-    /// Forwarded to subscribers.
+    /// Packets forwarded to subscribers.
     pub down: u64,
 }
 
@@ -89,37 +90,37 @@ impl Counted {
     }
 }
 
-/// What the kernel takes as octets.
+/// A wrapper that lets aya copy a value into a map as raw bytes.
 #[derive(Clone, Copy)]
 #[repr(transparent)]
 struct Raw<T>(T);
 
-// SAFETY: integers without padding, valid for any octets.
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
 unsafe impl Pod for Raw<Ends6> {}
-// SAFETY: the same.
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
 unsafe impl Pod for Raw<Extras> {}
-// SAFETY: the same.
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
 unsafe impl Pod for Raw<List> {}
 
 const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
-/// Where [`FlowEntry`] has its traits.
+/// Byte offset of the `traits` flags in a [`FlowEntry`].
 const TRAITS: usize = 28;
 const _: () = assert!(size_of::<FastSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
 
-/// Why there is no fast path.
+/// The reason why the fast path is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum FastError {
-    /// The kernel does not take the program, or we may not load it.
+    /// The kernel rejected the XDP program, or denied permission to load it.
     #[error(
         "cannot load the XDP program: {0} (the fast path requires Linux 6.1 or later, CAP_BPF, CAP_PERFMON \
          and CAP_NET_ADMIN)"
     )]
     Load(String),
-    /// We may not ask it.
+    /// The process lacks required capabilities.
     #[error("{0} missing")]
     Privileges(String),
-    /// An interface is not there, or takes no program.
+    /// An interface does not exist, or does not accept an XDP program.
     #[error("{0}: {1}")]
     Interface(String, String),
 }
@@ -128,7 +129,7 @@ pub(super) fn refused(error: impl std::error::Error) -> FastError {
     FastError::Load(in_words(error))
 }
 
-/// An error with its causes.
+/// Formats an error with its chain of causes.
 pub(super) fn in_words(error: impl std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -139,27 +140,27 @@ pub(super) fn in_words(error: impl std::error::Error) -> String {
     text
 }
 
-/// The maps that other processes look into, also those of other releases.
+/// The maps that other processes access, including processes of other releases.
 #[derive(Clone, Debug)]
 pub struct Maps {
-    /// Its first word: until when packets are forwarded, in nanoseconds since boot.
+    /// The lease map. Its first word is the forwarding deadline, in nanoseconds since boot.
     pub lease: Arc<File>,
-    /// As [`crate::dataplane::ledger::read`] takes them.
+    /// The flow entries with their counters, in the format that [`crate::dataplane::ledger::read`] expects.
     pub slots: Arc<File>,
     /// The maps that find sessions by ID, address and prefix, for [`super::dispose_of`].
     pub lookups: Vec<Arc<File>>,
 }
 
-/// See the module.
+/// The loaded XDP program and its session maps.
 pub struct Kernel {
     pub(super) maps: Maps,
-    /// `None`: [`super::ports::Ports`] has it.
+    /// `None` after [`super::ports::Ports`] has taken the program.
     pub(super) program: Option<Ebpf>,
     slots: &'static [FastSlot],
     /// One word for each slot: see [`FastSlots::policed`].
     policed: &'static [CacheLine],
     pub(super) aggregates: FastAggregates,
-    /// Until the rings are opened.
+    /// `None` after the rings have been opened.
     pub(super) rings: Option<Rings>,
     memberships: Array<MapData, u32>,
     ends6: HashMap<MapData, u32, Raw<Ends6>>,
@@ -181,7 +182,7 @@ pub struct Kernel {
 }
 
 impl Kernel {
-    /// Has the kernel take the program.
+    /// Loads the XDP program into the kernel.
     pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastError> {
         let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
@@ -250,12 +251,12 @@ impl Kernel {
         })
     }
 
-    /// Nothing is forwarded here from then on, in time since boot.
+    /// Sets the time since boot at which the XDP program stops forwarding.
     pub fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
         self.lease.set(0, until_ns, 0)
     }
 
-    /// What moves in a pair of slots.
+    /// Returns the memory-mapped counters and token buckets of a slot pair.
     pub fn slots(&self, pair: u32) -> FastSlots {
         FastSlots {
             directions: &self.slots.as_chunks().0[pair as usize],
@@ -268,10 +269,10 @@ impl Kernel {
         &self.policed[slot / LINE_WORDS].0.as_chunks().0[slot % LINE_WORDS / 2]
     }
 
-    /// Nobody looks at a pair of slots any more.
+    /// Removes the additional map entries of a slot pair that is no longer in use.
     pub fn clear(&mut self, pair: u32) {
         if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & OUTER6 != 0 {
-            // It may be gone with the program.
+            // The entry may already have been removed with the program.
             let _ = self.ends6.remove(&pair);
         }
         if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & VERSION_3 != 0 {
@@ -302,7 +303,7 @@ impl Kernel {
         }
     }
 
-    /// Does what the plan wants, but for what is done later.
+    /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
     pub fn carry_out(&mut self, change: &Change) -> Result<(), MapError> {
         match change {
             Change::Write(ways, _) => self.write(ways),
@@ -325,7 +326,8 @@ impl Kernel {
         }
     }
 
-    /// Adds before it removes, so that an address that stays protected is never open in between.
+    /// Replaces the protected prefixes. Adds before it removes, so that an address that stays protected is
+    /// never exposed in between.
     fn protect(&mut self, protected: &Protected) -> Result<(), MapError> {
         let key = |(bits, length): &(u128, u8)| Key::new((*length).into(), bits.to_be_bytes());
         let prefixes = protected.prefixes();
@@ -353,15 +355,17 @@ impl Kernel {
         for policed in self.policed(ways.pair()) {
             policed.store(0, Relaxed);
         }
-        // No map leads to these slots yet, and the system call that adds them orders these stores before its own.
+        // No map key points to these slots yet, and the system call that adds a key orders these stores
+        // before its own.
         for (slot, way) in self.slots(ways.pair()).directions.iter().zip(ways.both) {
-            // SAFETY: it consists of integers without padding.
+            // SAFETY: the entry consists of integers without padding.
             slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(way) });
         }
         Ok(())
     }
 
-    /// Has the program judge a packet as if it had come by this interface: what it returns, and the packet then.
+    /// Runs the XDP program on a packet as if it had arrived on `interface`. Returns the XDP action and the
+    /// resulting packet.
     #[cfg(test)]
     pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
         let program = self.program.as_mut().expect("it has its program");
@@ -369,7 +373,7 @@ impl Kernel {
     }
 }
 
-/// [`Kernel::try_out`], for another thread than the one that changes the maps.
+/// Like [`Kernel::try_out`], for use from a thread other than the one that changes the maps.
 #[cfg(test)]
 pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
     use aya::programs::{TestRun, TestRunOptions};
@@ -390,9 +394,9 @@ pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32
     (result.return_value, out)
 }
 
-/// A loader that gives the maps of sessions their sizes.
+/// Returns a loader that sizes the session maps for `pairs` slot pairs.
 fn sized(pairs: u32) -> EbpfLoader<'static> {
-    // A trie takes memory only for its entries, so it has room for the most that all sessions can have.
+    // A trie uses memory only for actual entries, so its limit can be the maximum for all sessions.
     let prefixes = (SESSIONS_MAX * (ROUTES_MAX + ADDRESSES_PER_SESSION_MAX)) as u32;
     let sizes: [(&[&str], u32); 3] = [
         (&["ways", "policed"], 2 * pairs),
@@ -435,7 +439,7 @@ fn name_prefix<K: Pod>(
     }
 }
 
-/// The first lines of an array, in place for as long as this process lives.
+/// Memory-maps the first `lines` cache lines of an array map for the lifetime of the process.
 pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastError> {
     let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(refused)?;
     Ok(mapping.for_good())
@@ -449,19 +453,19 @@ fn descriptor(map: &Map) -> Result<Arc<File>, FastError> {
     Ok(Arc::new(descriptor.into()))
 }
 
-/// The ways, in place for as long as this process lives.
+/// Memory-maps the flow entries for the lifetime of the process.
 fn map_slots(ways: &File, pairs: u32) -> Result<&'static [FastSlot], FastError> {
     let lines = Mapping::of(ways, 2 * pairs as usize).map_err(refused)?.for_good();
-    // SAFETY: a slot has the size of a line. What moves there is read and written by atomic operations alone.
+    // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.
     Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<FastSlot>(), lines.len()) })
 }
 
-/// Returns when no packet is on its way by what was named before: the kernel's RCU grace period.
+/// Waits for an RCU grace period, after which no in-flight packet uses a removed map entry.
 pub fn wait_for_packets() {
-    // SAFETY: takes integers alone.
+    // SAFETY: the call takes only integers.
     let waited = unsafe { libc::syscall(libc::SYS_membarrier, libc::MEMBARRIER_CMD_GLOBAL, 0, 0) };
     if waited != 0 {
-        // A kernel without it: longer than a program runs.
+        // Without membarrier(2), sleep for longer than any XDP program runs.
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }

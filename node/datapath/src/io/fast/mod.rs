@@ -1,14 +1,15 @@
-//! The fast path: an XDP program forwards the packets of ordinary sessions between NICs inside the kernel, bypassing
-//! this process.
+//! The fast path: an XDP program forwards the packets of ordinary sessions between NICs inside the kernel,
+//! bypassing this process.
 //!
 //! Each forwarding table update goes to the BPF maps first and then to the packet threads, in the same call
-//! ([`crate::dataplane::fast`]). A packet that arrives later therefore sees the change on either path. A thread renews
-//! the lease under which the XDP program forwards, and the lease expires some time after this process hangs or exits.
-//! Until then, the keeper holds the [`Hook`]s so that the program stays attached (`holdfast::keeper`).
+//! ([`crate::dataplane::fast`]). A packet that arrives later therefore sees the change on either path. A
+//! thread renews the lease under which the XDP program forwards, and the lease expires some time after this
+//! process hangs or exits. Until then, the keeper holds the [`Hook`]s so that the program stays attached
+//! (`holdfast::keeper`).
 //!
 //! ```text
-//!   table updates --> dataplane::fast::Plan --> kernel: maps of sessions <-- upkeep: lease, counters
-//!   links, routes, neighbours, filters --> follow --> cards (which NICs), resets (when) --> ports: maps of NICs
+//!   table updates --> planner --> BPF maps of sessions <-- maintenance: lease, counters
+//!   links, routes, neighbours, firewall --> NIC monitor --> which NICs, when to attach --> BPF maps of NICs
 //! ```
 
 use std::net::SocketAddr;
@@ -64,19 +65,20 @@ mod upkeep;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
 
-/// For how long the kernel goes on after this process was last seen to run, beyond [`Succession::linger`]: some renewals may come late.
+/// How long the XDP program keeps forwarding after the last renewal, in addition to [`Succession::linger`].
+/// It allows for late renewals.
 const LEASE: Duration = Duration::from_secs(1);
 
 /// The interfaces and addresses that the fast path works with.
 #[derive(Clone, Copy, Debug)]
 pub struct FastPathConfig<'a> {
-    /// The interfaces between which the kernel forwards; none: those that its routes name, when they have been tried.
+    /// The interfaces to forward between. If empty, they are derived from the routes and tested before use.
     pub interfaces: &'a [String],
-    /// The TUN, by which subscribers' packets would come into the kernel's routing.
+    /// The TUN device through which subscriber packets enter the kernel's routing on the slow path.
     pub tun: &'a str,
     /// Where the node listens for LACs.
     pub listen: &'a [SocketAddr],
-    /// What the configuration says about LACs, routers and subscribers.
+    /// The configured addresses of LACs, routers and subscribers.
     pub expected: &'a Expected,
     /// For tests: treat every driver as one that resets the link when a program is attached.
     pub simulates_resets: bool,
@@ -105,21 +107,22 @@ impl FastPathConfig<'_> {
     }
 }
 
-/// How the fast path of one process follows that of another.
+/// Settings and inherited state for keeping the fast path running across a daemon restart.
 #[derive(Debug, Default)]
 pub struct Succession {
-    /// For how long the kernel may go on without this process.
+    /// How long the XDP program may keep forwarding without this process.
     pub linger: Duration,
-    /// Cards that have the program of the process before.
+    /// The BPF links that attach the previous process's program to NICs.
     pub hooks: Vec<Hook>,
-    /// That program still forwards, and is left to it until [`FastPath::take_over`].
+    /// Whether the previous program is still forwarding. If so, it stays in place until
+    /// [`FastPath::take_over`].
     pub is_at_work: bool,
     /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive the process with a lease that
     /// the keeper cannot end and counters that it cannot save.
     pub awaits_deposit: bool,
 }
 
-/// A handle. When it is dropped, the NICs lose the program unless another process holds their hooks.
+/// Handle of the fast path. Dropping it detaches the XDP program, unless another process holds the BPF links.
 pub struct FastPath {
     shared: Arc<Shared>,
 }
@@ -128,14 +131,15 @@ struct Shared {
     capacity: Capacity,
     /// See [`FastPath::catch_up`].
     has_caught_up: AtomicBool,
-    /// Makes the thread that follows the NICs poll at once. That thread ends when this sender is dropped.
+    /// Makes the NIC monitor thread poll immediately. That thread ends when this sender is dropped.
     wake: mpsc::SyncSender<()>,
     /// Set while the last poll found no tunnel or no subscriber: the first one must not wait for the next poll.
     awaits_lac: AtomicBool,
     awaits_subscriber: AtomicBool,
     /// See [`FastPath::may_reset_at_start`].
     may_reset_at_start: bool,
-    /// Noted before the first poll, which can already reset a link by replacing or detaching an inherited program.
+    /// The link states from before the first poll, which can already reset a link by replacing or detaching
+    /// an inherited program.
     carriers_at_start: Mutex<Option<Carriers>>,
     /// See [`FastPath::needs_hooks_held`].
     needs_hooks_held: AtomicBool,
@@ -145,11 +149,11 @@ struct Shared {
     pending_note: Mutex<String>,
     /// See [`FastPath::note_trunks`].
     usable_trunks: Mutex<Vec<UsableTrunk>>,
-    /// Changes of the table, while the kernel takes the program.
+    /// Table updates that arrive while the XDP program is being loaded.
     backlog: Backlog<TableUpdate>,
-    /// Unset until then.
+    /// Unset until the XDP program is loaded.
     state: OnceLock<Mutex<State>>,
-    /// Unset until the maps have them all; `None`: they never will.
+    /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
     follower: OnceLock<Option<Mutex<Follower>>>,
     standing: Mutex<Standing>,
     hooks: Mutex<Vec<Hook>>,
@@ -169,13 +173,13 @@ struct Shared {
 struct State {
     kernel: Kernel,
     plan: Plan,
-    /// Pairs of slots that are in use since the last round of [`upkeep`].
+    /// Slot pairs written since the last round of [`upkeep`].
     written: Vec<(u32, upkeep::Watch)>,
-    /// Pairs of slots that nothing names any more.
+    /// Slot pairs that no map key points to any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
-    /// The same of lists of rules.
+    /// Rule lists that no filter set uses any more.
     retired_lists: Vec<u32>,
-    /// The kernel has refused a change: nobody goes this way any more.
+    /// Set when the kernel has rejected a map update. The fast path then stays off.
     is_broken: bool,
 }
 
@@ -188,13 +192,14 @@ impl std::fmt::Debug for FastPath {
 }
 
 impl FastPath {
-    /// Packets may be forwarded until `forward_until_ms` since boot. Whose packets `tap` copies goes the slow way.
+    /// Starts the fast path. It forwards until `forward_until_ms` (time since boot). Sessions that `tap`
+    /// traces use the slow path.
     ///
-    /// The kernel takes a part of a second for the program. Who names no interfaces does not wait for it, so that a node which starts again serves
-    /// at once.
+    /// Loading the XDP program takes a fraction of a second. If no interfaces are configured, it happens in
+    /// the background, so that a restarting node serves immediately.
     ///
     /// # Errors
-    /// Why there can be none.
+    /// The reason why the fast path is unavailable.
     pub fn start(
         config: FastPathConfig<'_>,
         forward_until_ms: Arc<AtomicU64>,
@@ -280,7 +285,7 @@ impl FastPath {
         spawn("fast-path-rings", open).unwrap_or_else(warn);
     }
 
-    /// Must be called before the packet threads get the update.
+    /// Applies a table update to the BPF maps. Must be called before the packet threads get the update.
     pub(super) fn update(&self, update: TableUpdate) {
         if let Some(update) = self.shared.backlog.keep(update) {
             self.shared.update(update);
@@ -326,7 +331,7 @@ impl FastPath {
         self.shared.is_retry_requested.swap(false, Ordering::Relaxed)
     }
 
-    /// Polls with a new configuration. Resets no link. Blocks.
+    /// Polls the NICs with a new configuration, without resetting any link. Blocks.
     pub fn reconfigure(&self, expected: Expected) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).reconfigure(expected);
@@ -334,7 +339,7 @@ impl FastPath {
         }
     }
 
-    /// The same, but first forgets which NICs have refused the program.
+    /// Like [`Self::reconfigure`], but also retries NICs that have rejected the XDP program.
     pub fn retry(&self, expected: Expected) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).forget_refusals();
@@ -342,7 +347,7 @@ impl FastPath {
         self.reconfigure(expected);
     }
 
-    /// Whether the program is attached to a NIC whose link would be reset if its hook were closed.
+    /// Returns whether closing the BPF links would reset the link of any NIC.
     pub fn needs_hooks_held(&self) -> bool {
         self.shared.needs_hooks_held.load(Ordering::Relaxed)
     }
@@ -352,26 +357,28 @@ impl FastPath {
         *lock(&self.shared.pending_note) = note;
     }
 
-    /// Returns when the maps have all that was told so far, or never will.
+    /// Blocks until the maps contain all updates so far, or loading has failed.
     pub fn wait_until_loaded(&self) {
         self.shared.follower.wait();
     }
 
-    /// Once it is loaded: puts our program in the place of that of the process before. No packet is on its way by that one when this returns.
+    /// Replaces the previous process's XDP program with this one, which must be loaded. On return, no packet
+    /// is still in the old program.
     pub fn take_over(&self) {
         self.shared.holds_back.store(false, Ordering::Relaxed);
         self.shared.look(Resets::Forbidden);
         wait_for_packets();
     }
 
-    /// The keeper has been offered the [maps](Self::maps).
+    /// Records that the [maps](Self::maps) have been offered to the keeper, which allows the lease to start.
     pub fn note_deposited(&self) {
         if self.shared.awaits_deposit.swap(false, Ordering::Relaxed) {
             self.renew();
         }
     }
 
-    /// While it is so the kernel has no lease, and so none when this process ends.
+    /// Suspends or resumes forwarding. While suspended, the XDP program has no lease, so it does not forward
+    /// after this process exits either.
     pub fn suspend(&self, is_so: bool) {
         self.shared.is_suspended.store(is_so, Ordering::Relaxed);
         self.renew();
@@ -387,22 +394,22 @@ impl FastPath {
         }
     }
 
-    /// For whoever has changed the time until which packets may be forwarded.
+    /// Renews the lease immediately. Call this after changing the forwarding deadline.
     pub(super) fn renew(&self) {
         self.shared.renew();
     }
 
-    /// What holds a program to cards: ours, or still that of the process before.
+    /// Returns the BPF links of all NICs. They may still run the previous process's program.
     pub fn hooks(&self) -> Vec<Hook> {
         lock(&self.shared.hooks).clone()
     }
 
-    /// `None` until the kernel has taken the program.
+    /// Returns the maps that other processes access, or `None` until the XDP program is loaded.
     pub fn maps(&self) -> Option<Maps> {
         self.shared.state().map(|state| state.kernel.maps.clone())
     }
 
-    /// `None` until the kernel has taken the program.
+    /// Returns the maps of the aggregate rate limits, or `None` until the XDP program is loaded.
     pub fn aggregates(&self) -> Option<crate::dataplane::rate::FastAggregates> {
         self.shared.state().map(|state| state.kernel.aggregates)
     }
@@ -413,17 +420,17 @@ impl FastPath {
         standing.explained(&lock(&self.shared.pending_note))
     }
 
-    /// How many sessions go this way.
+    /// Returns the number of sessions on the fast path.
     pub fn sessions(&self) -> usize {
         self.shared.state().map_or(0, |state| state.plan.taken())
     }
 
-    /// How many sessions it can hold.
+    /// Returns the maximum number of sessions on the fast path.
     pub fn capacity(&self) -> Capacity {
         self.shared.capacity
     }
 
-    /// How often a session had to use the slow path for lack of room.
+    /// Returns how often a session had to use the slow path because the maps were full.
     pub fn overflows(&self) -> u64 {
         self.shared.state().map_or(0, |state| state.plan.overflows())
     }
@@ -440,12 +447,12 @@ impl FastPath {
         self.shared.has_caught_up.load(Ordering::Relaxed)
     }
 
-    /// Whether the kernel refused something, so that nobody goes this way any more.
+    /// Returns whether the fast path is off because the kernel rejected a map update.
     pub fn is_broken(&self) -> bool {
         self.shared.state().is_some_and(|state| state.is_broken)
     }
 
-    /// What has become of packets.
+    /// Returns the XDP program's packet counters.
     pub fn counted(&self) -> Counted {
         let state = self.shared.state();
         state.map_or_else(Counted::default, |state| state.kernel.counted())
@@ -457,7 +464,7 @@ impl Shared {
         self.state.get().map(lock)
     }
 
-    /// Has the kernel take the program, and tells it of the table. Nothing leaves by any card yet.
+    /// Loads the XDP program and applies the queued table updates. No NIC is enabled for forwarding yet.
     fn begin(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastError> {
         let loaded = self.load(config);
         self.backlog.release(|update| self.update(update));
@@ -512,7 +519,7 @@ impl Shared {
         let _ = self.wake.try_send(());
     }
 
-    /// The kernel never forwards for longer than this node may.
+    /// Renews the XDP program's lease, but never beyond this node's own forwarding deadline.
     fn renew(&self) {
         // Read with the lock held, so that an older time never replaces a newer one.
         let Some(mut state) = self.state() else { return };
@@ -524,7 +531,7 @@ impl Shared {
             true => Duration::ZERO,
             false => own.min(clock::since_boot() + self.linger + LEASE),
         };
-        // An array takes whatever is within its bounds.
+        // An in-bounds write to an array map cannot fail.
         let _ = state.kernel.set_lease(until.as_nanos() as u64);
     }
 
@@ -532,7 +539,7 @@ impl Shared {
     fn look(&self, resets: Resets) -> Option<Duration> {
         let mut follower = lock(self.follower.get()?.as_ref()?);
         if !self.holds_back.load(Ordering::Relaxed) {
-            // No NIC gets a program without its lease.
+            // Renew first, so that the program is never attached without a lease.
             self.renew();
             follower.note_trunks(lock(&self.usable_trunks).clone());
             if let Some(standing) = follower.look(&self.callers()?, resets) {
@@ -545,7 +552,8 @@ impl Shared {
         Some(follower.pause())
     }
 
-    /// The flags are set under the lock that [`Self::update`] holds, so no first tunnel or subscriber is missed.
+    /// Collects the active LAC and subscriber addresses. The `awaits_` flags are set under the lock that
+    /// [`Self::update`] holds, so the first tunnel or subscriber is never missed.
     fn callers(&self) -> Option<Callers> {
         let state = self.state()?;
         let callers = Callers::of(state.plan.table());
@@ -555,7 +563,7 @@ impl Shared {
         Some(callers)
     }
 
-    /// The log says it once.
+    /// Stores the status, and logs it if it has changed.
     fn publish(&self, now: Standing) {
         let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
         if before != now {
@@ -585,7 +593,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastErr
         .map_err(|error| FastError::Load(error.to_string()))
 }
 
-/// The thread of a fast path that selects its NICs automatically.
+/// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
 fn find_cards(config: FastPathConfig<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
     if let Some(shared) = seen.upgrade()
         && let Err(why) = shared.begin(config)
@@ -595,7 +603,7 @@ fn find_cards(config: FastPathConfig<'_>, seen: &Weak<Shared>, woken: &mpsc::Rec
     follow(seen, woken);
 }
 
-/// Polls until the fast path is dropped.
+/// Polls the NICs until the fast path is dropped.
 fn follow(seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
     while let Some(pause) = seen.upgrade().and_then(|shared| shared.look(Resets::Forbidden)) {
         if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
@@ -617,7 +625,7 @@ impl State {
                 return;
             }
             match change {
-                // Its slots begin at zero now, and nothing names them yet.
+                // The slots' counters are zero, and no map key points to them yet.
                 Change::Write(ways, shared) => {
                     let slots = self.kernel.slots(ways.pair());
                     shared.begin_fast(ways.pair(), slots);

@@ -13,7 +13,8 @@ use super::kernel::{FastError, Kernel, refused};
 use super::surroundings::Surroundings;
 use crate::io::netlink::{Neighbour, Netlink};
 
-/// Neighbours that one poll handles. The map has room for those of two polls (`NEIGHBOURS_MAX` in `node/bpf/maps.h`).
+/// Maximum number of neighbours per poll. The map can hold those of two polls (`NEIGHBOURS_MAX` in
+/// `node/bpf/maps.h`).
 const TRACKED_MAX: usize = 4096;
 
 /// A neighbour on an interface.
@@ -26,17 +27,18 @@ pub struct NextHop {
 /// `struct macs` of `node/bpf/maps.h`: the source and the destination of a frame.
 type Macs = [[u8; 6]; 2];
 
-/// See the module.
+/// The BPF map of the last known MAC addresses of next hops.
 pub struct LastKnown {
     map: HashMap<MapData, [u8; 20], Macs>,
     copy: Entries,
 }
 
-/// The contents of the map. Pure.
+/// A user-space copy of the map's contents.
 #[derive(Debug, Default)]
 struct Entries {
     resolved: BTreeMap<NextHop, Macs>,
-    /// Resolved at the poll before the last one. They stay in the map while the kernel resolves them again.
+    /// Next hops that were resolved at the previous poll but not at the latest. They stay in the map while
+    /// the kernel resolves them again.
     lapsed: BTreeSet<NextHop>,
 }
 
@@ -48,7 +50,7 @@ impl NextHop {
         }
     }
 
-    /// `struct neighbour` of `node/bpf/maps.h`.
+    /// Encodes the map key, `struct neighbour` of `node/bpf/maps.h`.
     fn key(self) -> [u8; 20] {
         let address = match self.address {
             IpAddr::V4(address) => address.to_ipv6_mapped(),
@@ -71,7 +73,8 @@ impl LastKnown {
         })
     }
 
-    /// Handles the neighbours on these interfaces. Returns whether all next hops are resolved.
+    /// Updates the map and triggers resolution for the neighbours on these interfaces. Returns whether all
+    /// next hops are resolved.
     pub fn refresh(&mut self, around: &Surroundings, interfaces: &BTreeSet<u32>) -> bool {
         let is_used = |hop: &NextHop| interfaces.contains(&hop.interface);
         let table: BTreeMap<_, _> = around

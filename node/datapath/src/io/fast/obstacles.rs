@@ -6,10 +6,11 @@ use std::io;
 use crate::io::netlink::Netlink;
 use crate::io::netlink::ipsec::Policy;
 
-/// The first that is found. The rules for the interface `tun` are our own.
+/// Describes the first setting found that the fast path would bypass. Holdfast's own rules for the interface
+/// `tun` are ignored.
 ///
 /// # Errors
-/// The kernel does not say.
+/// A netlink query failed.
 pub fn find(tun: &str) -> io::Result<Option<String>> {
     let filtering = ask(libc::NETLINK_NETFILTER, |netlink| netlink.filtering(tun))?.flatten();
     if let Some(filtering) = filtering {
@@ -26,7 +27,7 @@ pub fn find(tun: &str) -> io::Result<Option<String>> {
     Ok(is_bypassed.then(|| "the host has IPsec policies without a mark or an interface ID".to_owned()))
 }
 
-/// `None`: this kernel lacks it.
+/// Runs a query on a netlink protocol. Returns `None` if the kernel lacks that protocol.
 fn ask<T>(part: libc::c_int, question: impl FnOnce(&mut Netlink) -> io::Result<T>) -> io::Result<Option<T>> {
     match Netlink::open_to(part) {
         Ok(mut netlink) => question(&mut netlink).map(Some),

@@ -17,7 +17,8 @@ use super::kernel::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_f
 
 const LOG_TARGET: &str = "holdfast::io::fast::ports";
 
-/// `TICK_NS` of `node/bpf/maps.h`.
+/// The longest kernel tick, which bounds how long the XDP program caches a route (`TICK_NS` of
+/// `node/bpf/maps.h`).
 const TICK: Duration = Duration::from_millis(10);
 
 /// How frames leave through an interface. Mirrors `struct exit` of `node/bpf/fast.h`.
@@ -25,14 +26,15 @@ const TICK: Duration = Duration::from_millis(10);
 #[repr(C)]
 struct ExitEntry {
     port: u32,
-    /// Whether there is a tag, and which, both as on the wire.
+    /// A flag for whether to add a VLAN tag, and the VLAN ID, both in network byte order.
     tag: [u8; 4],
 }
 
-// SAFETY: integers without padding, valid for any octets.
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
 unsafe impl Pod for ExitEntry {}
 
-/// See the module. When it is dropped cards lose the program, unless somebody else has their hooks.
+/// The XDP program's NIC attachments and interface maps. Dropping it detaches the program, unless another
+/// process holds the BPF links.
 pub struct Ports {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
@@ -41,14 +43,14 @@ pub struct Ports {
     answers: HashMap<MapData, [u8; 4], u64>,
     needs_tun: Array<MapData, u32>,
     attached: BTreeMap<u32, Attached>,
-    /// Whether the hooks in `attached` still run the program of the previous process.
+    /// Whether the BPF links in `attached` still run the program of the previous process.
     is_inherited: bool,
 }
 
-/// A card that has the program.
+/// A NIC that has the XDP program attached.
 struct Attached {
     hook: Hook,
-    /// The interfaces at which the program sees its frames, with its address.
+    /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
     ears: Vec<u32>,
     address: Option<[u8; 6]>,
 }
@@ -65,7 +67,8 @@ impl Attached {
 }
 
 impl Ports {
-    /// Takes the program from `kernel`. The `inherited` hooks run the previous process's program until [`Self::relieve`].
+    /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
+    /// [`Self::relieve`].
     pub fn take(kernel: &mut Kernel, inherited: Vec<Hook>) -> Result<Self, FastError> {
         let mut program = kernel.program.take().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
@@ -90,7 +93,7 @@ impl Ports {
         self.is_inherited
     }
 
-    /// The hooks of all NICs, inherited or not.
+    /// Returns the BPF links of all NICs, inherited or not.
     pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
         self.attached.values().map(|attached| &attached.hook)
     }
@@ -115,9 +118,9 @@ impl Ports {
         refusing
     }
 
-    /// Whether subscribers' packets can be routed only while the TUN is there.
+    /// Sets whether subscriber packets can be routed only while the TUN device exists.
     pub fn set_needs_tun(&mut self, is_so: bool) {
-        // An array takes whatever is within its bounds.
+        // An in-bounds write to an array map cannot fail.
         let _ = self.needs_tun.set(0, u32::from(is_so), 0);
     }
 
@@ -131,10 +134,11 @@ impl Ports {
         Ok(())
     }
 
-    /// What is for a card has this address, and comes by these interfaces. Without an address, the program takes no IP packet from it.
+    /// Sets the ingress interfaces (`ears`) and the MAC address of a NIC. Without an address, the XDP program
+    /// handles no IP packets from it.
     ///
     /// # Errors
-    /// There are too many.
+    /// A map is full.
     pub fn hear(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
         let Some(attached) = self.attached.get_mut(&card) else {
             return Ok(());
@@ -153,7 +157,7 @@ impl Ports {
                     .map_err(in_words)?,
                 None => _ = self.own.remove(ear),
             }
-            // A probe is said to come from an ear, since a bond has no queues.
+            // Probes are injected on an ingress interface, because a bond has no receive queues.
             self.ports.insert(*ear, card, None, 0).map_err(in_words)?;
         }
         self.ports.insert(card, card, None, 0).map_err(in_words)?;
@@ -161,7 +165,7 @@ impl Ports {
         Ok(())
     }
 
-    /// Detaches the program from a NIC, which may reset its link. Its exits must be closed.
+    /// Detaches the program from a NIC, which may reset its link. Its egress interfaces must be closed.
     pub fn detach(&mut self, card: u32) {
         let Some(attached) = self.attached.remove(&card) else {
             return;
@@ -172,7 +176,7 @@ impl Ports {
         }
     }
 
-    /// Packets may leave there from now on.
+    /// Allows the XDP program to send through this interface.
     pub fn open(&mut self, exit: Exit) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
         let entry = ExitEntry {
@@ -182,7 +186,8 @@ impl Ports {
         self.exits.insert(exit.interface, entry, 0)
     }
 
-    /// No packet leaves there any more when it returns, not even by a route that the program recalls.
+    /// Stops the XDP program from sending through these interfaces. On return, not even a cached route uses
+    /// them.
     pub fn close(&mut self, exits: impl IntoIterator<Item = Exit>) {
         let mut has_closed = false;
         for exit in exits {
@@ -196,7 +201,8 @@ impl Ports {
 
     /// Starts to count the ARP replies from a neighbour.
     pub fn count_answers(&mut self, neighbour: Ipv4Addr) {
-        // The map has room for all neighbours of one test. Without an entry, the neighbour counts as silent.
+        // The map can hold all neighbours of one test. A neighbour without an entry is treated as not
+        // responding.
         let _ = self.answers.insert(neighbour.octets(), 0, 0);
     }
 
@@ -214,7 +220,7 @@ impl Ports {
     /// Sends copies of a frame through a NIC, with the same redirect as forwarded packets.
     ///
     /// # Errors
-    /// The kernel's. Some kernels always refuse.
+    /// The kernel rejected the request, as some kernels always do.
     pub fn probe(&mut self, card: u32, frame: &[u8], copies: u32) -> io::Result<()> {
         let Some(ear) = self
             .attached
@@ -254,7 +260,8 @@ pub(super) fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
     program.try_into().expect("it is one of XDP")
 }
 
-/// What is gone with an interface is not there, so nothing here can fail.
+/// Removes an interface from the maps. Errors are ignored, because an entry may have disappeared with its
+/// interface.
 fn forget(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
     let _ = (own.remove(&ear), ports.remove(ear));
 }
@@ -263,7 +270,7 @@ fn forget(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>,
 pub(super) const LIKELY_CAUSES: &str = "either the driver lacks XDP, or LRO, hardware GRO, SR-IOV or the number of \
                                         queues prevents it (see dmesg and docs/fast-path.md)";
 
-/// Why a NIC does not take the program.
+/// Explains why the XDP program could not be attached.
 fn why_not(error: io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
@@ -282,7 +289,8 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastError> {
 
 #[cfg(test)]
 impl Kernel {
-    /// Has the program see what arrives at these interfaces, and send by them. The one named `trunk` is a trunk.
+    /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is
+    /// treated as a trunk.
     pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<Hook>, String> {
         let links = crate::io::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;

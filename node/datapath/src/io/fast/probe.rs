@@ -1,9 +1,9 @@
-//! Tests whether a NIC transmits redirected frames: sends ordinary ARP requests (RFC 826) to next hops through XDP, and
-//! counts the replies.
+//! Tests whether a NIC transmits redirected frames: sends ordinary ARP requests (RFC 826) to next hops
+//! through XDP, and counts the replies.
 //!
-//! A reply does not show whether it answers our request or one of the kernel's. But the kernel sends one request per
-//! second at most, and stops at the first reply. So the test sends a burst of requests, and only a burst of replies
-//! from the same neighbour counts.
+//! A reply does not show whether it answers the test's request or one of the kernel's. But the kernel sends
+//! at most one request per second, and stops at the first reply. The test therefore sends a burst of
+//! requests, and passes only on a burst of replies from the same neighbour.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -13,9 +13,10 @@ use super::ports::Ports;
 use super::trial::Asked;
 use crate::io::clock;
 
-/// Requests to each next hop.
+/// Number of requests to each next hop.
 const BURST: u32 = 4;
-/// One frame of the burst may be lost, and a pair of routers may both reply to one request of the kernel.
+/// Number of replies needed to pass. One frame of the burst may be lost, and a pair of routers may both reply
+/// to one request of the kernel.
 const REPLIES_NEEDED: u64 = 3;
 /// How long replies are counted.
 const WINDOW: Duration = Duration::from_millis(500);
@@ -43,7 +44,7 @@ impl Request {
             frame.extend([0x81, 0]);
             frame.extend(vlan.to_be_bytes());
         }
-        // ARP; Ethernet and IPv4, and their lengths; a request.
+        // EtherType ARP, hardware type Ethernet, protocol IPv4, the address lengths, and opcode "request".
         frame.extend([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]);
         frame.extend(self.own_mac);
         frame.extend(self.own.octets());
@@ -54,10 +55,10 @@ impl Request {
     }
 }
 
-/// Tests a NIC. Returns at the first next hop that has answered, or after [`WINDOW`].
+/// Tests a NIC. Returns as soon as one next hop has answered, or after [`WINDOW`].
 ///
 /// # Errors
-/// The kernel does not send the requests.
+/// The kernel refused to send the requests.
 pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<Asked> {
     let Some(first) = requests.first() else {
         return Ok(Asked::NoNextHop);

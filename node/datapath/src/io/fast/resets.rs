@@ -1,5 +1,6 @@
-//! Link resets. Most drivers take the link down for seconds when an XDP program is attached or detached, so the node
-//! decides when that may happen, and then waits for the carrier.
+//! Predicts which XDP operations reset a NIC's link. Most drivers take the link down for seconds when a
+//! program is attached or detached, so the node decides when that may happen, and then waits for the link to
+//! return.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;
@@ -20,7 +21,7 @@ pub enum Resets {
     Forbidden,
 }
 
-/// The interfaces that had a carrier before a link reset, including bonds, their members and VLANs.
+/// The interfaces whose link was up before a reset, including bonds, their members and VLANs.
 #[derive(Debug)]
 pub struct Carriers {
     before: BTreeSet<u32>,
@@ -57,20 +58,21 @@ pub fn on_attach(card: &Link, links: &[Link]) -> bool {
     drivers(card, links).any(|driver| !NEVER_RESET.contains(&driver.as_str()))
 }
 
-/// Whether replacing the program does so.
+/// Returns whether replacing the XDP program resets the link.
 pub fn on_replace(card: &Link, links: &[Link]) -> bool {
     drivers(card, links).any(|driver| RESET_ON_REPLACE.contains(&driver.as_str()))
 }
 
-/// Whether closing one of these hooks would reset a link.
+/// Returns whether closing one of these BPF links would reset a NIC's link.
 pub fn on_detach(config: FastPathConfig<'_>, hooks: &[Hook]) -> bool {
     let links = if hooks.is_empty() { Vec::new() } else { links() };
     hooked(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
 }
 
-/// Whether a starting process may have to reset a link. This check needs no loaded program, so that any other start is not delayed.
+/// Returns whether a starting process may have to reset a link. The check needs no loaded program, so it does
+/// not delay other starts.
 ///
-/// A process that inherits hooks and selects its NICs automatically attaches nothing at the start.
+/// A process that inherits BPF links and selects its NICs automatically attaches nothing at the start.
 pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[Hook]) -> bool {
     let links = links();
     let is_candidate = |card: &Link| {
@@ -103,7 +105,8 @@ fn hooked<'a>(hooks: &[Hook], links: &'a [Link]) -> impl Iterator<Item = &'a Lin
         .filter(|link| hooks.iter().any(|hook| hook.card == link.index))
 }
 
-/// Empty if the kernel does not answer. The first poll then reports the NICs as pending.
+/// Lists the interfaces. The list is empty if the kernel does not answer, and the first poll then reports the
+/// NICs as pending.
 fn links() -> Vec<Link> {
     let links = Netlink::open().and_then(|mut netlink| netlink.links());
     links.unwrap_or_default()

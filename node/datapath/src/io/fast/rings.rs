@@ -14,12 +14,13 @@ use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 use super::kernel::{FastError, mapped, refused};
 use crate::dataplane::ledger::CacheLine;
 
-/// Further packet threads get no ring.
+/// Maximum number of rings. Additional packet threads get none.
 const RINGS_MAX: usize = 256;
 const RING_BYTES: u32 = 1 << 21;
-/// Packets in a full ring. Further packets go through the TUN interface, and are counted as `ring_full`.
+/// Capacity of a ring in packets. Further packets go through the TUN interface, and are counted as
+/// `ring_full`.
 pub(crate) const RING_PACKETS: usize = RING_BYTES as usize / 1_536;
-/// The words of `struct reader`.
+/// Word offsets in `struct reader`.
 const POLLS_UNTIL: usize = 0;
 const RINGS: usize = 1;
 
@@ -32,7 +33,7 @@ const PROMISE: Duration = Duration::from_millis(10);
 /// The thread polls this much longer, for packets that the program was writing when the promise ended.
 const GRACE: Duration = Duration::from_millis(2);
 
-/// The maps that lead the program to the rings.
+/// The maps through which the XDP program finds the rings.
 pub(super) struct Rings {
     all: ArrayOfMaps<MapData, RingBuf<MapData>>,
     readers: &'static [CacheLine],
@@ -77,7 +78,7 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Gives `take` at most `limit` packets, and returns their number. `now` is the time since boot.
+    /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
     pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(&[u8])) -> usize {
         let mut count = 0;
         while count < limit

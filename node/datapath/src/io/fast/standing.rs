@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// See the module.
+/// Which NICs the fast path uses, and why it does not use others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     /// The NICs through which packets leave. Empty if the fast path is off.
@@ -21,7 +21,7 @@ impl Standing {
         }
     }
 
-    /// Adds what the pending NICs wait for.
+    /// Appends `note`, which explains what the pending NICs are waiting for.
     pub(super) fn explained(mut self, note: &str) -> Self {
         if !self.pending.is_empty() && !note.is_empty() {
             self.why = self.why.map(|why| format!("{why}; {note}"));

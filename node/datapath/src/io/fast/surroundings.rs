@@ -12,21 +12,22 @@ use super::neighbours::NextHop;
 use super::probe::Request;
 use crate::io::netlink::{Hop, INTERNET, INTERNET6, Link, Neighbour, Netlink, OwnAddress};
 
-/// Next hops that one test of a NIC probes.
+/// Maximum number of next hops to probe in one test of a NIC.
 const PROBED_MAX: usize = 4;
 
-/// See the module.
+/// The host's network configuration at one poll.
 #[derive(Debug)]
 pub struct Surroundings {
     /// All interfaces.
     pub links: Vec<Link>,
     /// The kernel's neighbour table.
     pub neighbours: Vec<Neighbour>,
-    /// The LACs that have tunnels, and the internet.
+    /// The routes to the LACs that have tunnels, and to the internet.
     pub sides: [Side; 2],
     /// The interfaces of the routes to the configured LACs and routers.
     pub expected: BTreeSet<u32>,
-    /// The routers of all these routes, and the LACs with tunnels that are on a link. Those in use come first.
+    /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
+    /// first.
     pub next_hops: Vec<NextHop>,
     /// Whether a route may depend on the interface on which a packet arrived.
     pub routes_by_interface: bool,
@@ -40,7 +41,8 @@ struct Routes {
 }
 
 impl Surroundings {
-    /// Reads everything. Subscribers' packets enter the kernel's routing through the interface `tun`.
+    /// Reads the snapshot from the kernel. Subscribers' packets enter the kernel's routing through the
+    /// interface `tun`.
     ///
     /// # Errors
     /// The kernel was too busy to answer.
@@ -113,7 +115,7 @@ impl Surroundings {
         side.map(|side| format!("there is no route to {}", side.name))
     }
 
-    /// The ARP requests that test these exits.
+    /// Builds the ARP requests that test these egress interfaces.
     pub fn probes(&self, exits: &[Exit]) -> Vec<Request> {
         let request = |next_hop: &NextHop| {
             let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
@@ -148,7 +150,7 @@ impl Surroundings {
 }
 
 impl Routes {
-    /// The route to a host that is known to exist, and is its own next hop if it is on a link.
+    /// Looks up the route to a host that is known to exist. A directly connected host is its own next hop.
     fn find_host(&mut self, from: Option<IpAddr>, host: IpAddr) -> io::Result<Vec<Hop>> {
         let hops = self.netlink.find_hops(from, None, host)?;
         self.next_hops.extend(hops.iter().map(|hop| NextHop {
@@ -158,7 +160,8 @@ impl Routes {
         Ok(hops)
     }
 
-    /// The route to an address that only stands for its network.
+    /// Looks up the route to a sample address of a network. Only gateways are recorded as next hops, because
+    /// the address may be unused.
     fn find_network(
         &mut self,
         from: Option<IpAddr>,

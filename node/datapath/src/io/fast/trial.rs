@@ -1,4 +1,5 @@
-//! Decides from the results of the ARP probes whether packets may leave through a NIC. Pure.
+//! Decides from the results of the ARP probes whether the fast path may send through a NIC. This module does
+//! no I/O.
 
 use std::net::Ipv4Addr;
 
@@ -10,17 +11,17 @@ const SILENT_MAX: u32 = 4;
 pub enum Asked {
     /// A next hop has answered.
     Answered,
-    /// No next hop has answered. This is the first of them.
+    /// No next hop has answered. The address is the first one that was probed.
     Silent(Ipv4Addr),
     /// There is no IPv4 next hop, or the host has no IPv4 address.
     NoNextHop,
     /// The node is starting, and will probe at the next poll.
     NotYet,
-    /// Why no probe was sent.
+    /// The probe could not be sent, for this reason.
     Refused(String),
 }
 
-/// See the module.
+/// The ARP probe history of one NIC.
 #[derive(Debug, Default)]
 pub struct Trial {
     /// Unanswered probes since the last answer; `None` before the first answer.
@@ -28,15 +29,16 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// For a NIC that the previous process had opened.
+    /// Creates the state of a NIC that the previous process was already using.
     pub fn passed() -> Self {
         Self { silent: Some(0) }
     }
 
-    /// If the NIC cannot be probed, the last answer decides, or else `sends`: the driver's claim to transmit redirected frames.
+    /// Records a probe result and decides whether the NIC may be used. If it cannot be probed, the last
+    /// answer decides, or else `sends`, the driver's flag for transmitting redirected frames.
     ///
     /// # Errors
-    /// Why packets must not leave through the NIC.
+    /// The reason why the NIC must not be used.
     pub fn judge(&mut self, asked: &Asked, sends: Option<bool>) -> Result<(), String> {
         self.silent = match asked {
             Asked::Answered => Some(0),
@@ -67,7 +69,7 @@ mod tests {
                 1 => Asked::Answered,
                 _ => Asked::Silent(Ipv4Addr::new(10, 0, 0, 1)),
             };
-            // The driver's claim does not count against a probe.
+            // The driver's flag does not override a failed probe.
             u8::from(trial.judge(&asked, Some(true)).is_ok())
         };
         assert_eq!(

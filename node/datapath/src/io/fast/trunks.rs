@@ -1,7 +1,7 @@
-//! The trunks of Ethernet pseudowires on the fast path.
+//! Enables the fast path on the trunks of Ethernet pseudowires.
 //!
-//! Customers send frames to a trunk. So a NIC that carries a trunk never forwards subscribers' packets: a customer could pose
-//! as a LAC or as the core there.
+//! A trunk receives frames from customers, who could pose as a LAC or as the core. The XDP program therefore
+//! never forwards subscriber packets on a NIC that carries a trunk.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub struct TrunkPorts {
     pub usable: Vec<UsableTrunk>,
     trunks: Array<MapData, Entry>,
     trunk_of: HashMap<MapData, u32, u32>,
-    /// By NIC: the entry, and the interfaces on which the frames arrive.
+    /// For each open NIC, its map entry and its ingress interfaces.
     open: BTreeMap<u32, (Entry, Vec<u32>)>,
 }
 
@@ -61,10 +61,10 @@ impl TrunkPorts {
         })
     }
 
-    /// Lets the program forward the frames of a trunk.
+    /// Lets the XDP program forward the frames of a trunk.
     ///
     /// # Errors
-    /// Why it must not. The caller closes the trunk then.
+    /// The reason why the trunk cannot be used. The caller must then close it.
     pub fn open(&mut self, card: &Link, links: &[Link]) -> Result<(), String> {
         let number = self.names.iter().position(|name| *name == card.name);
         let usable = self.usable.iter().find(|usable| usable.interface == card.index);
@@ -72,7 +72,7 @@ impl TrunkPorts {
             .zip(usable)
             .ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
         let ears = cards::ears(card, links);
-        // The program would take a customer's own tag for the trunk's.
+        // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
         if ears
             .iter()
             .chain([&card.index])
@@ -103,12 +103,13 @@ impl TrunkPorts {
         self.open.contains_key(&card)
     }
 
-    /// The frames of this NIC take the slow path.
+    /// Sends this NIC's frames to the slow path.
     pub fn close(&mut self, card: u32) {
         let Some((entry, ears)) = self.open.remove(&card) else {
             return;
         };
-        // An array takes whatever is within its bounds, and an entry of the hash can only be missing.
+        // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
+        // gone.
         let _ = self.trunks.set(entry[0], [0; 4], 0);
         ears.iter().for_each(|ear| _ = self.trunk_of.remove(ear));
     }

@@ -12,25 +12,27 @@ use crate::dataplane::SessionShared;
 use crate::dataplane::counters::FastSlots;
 use crate::io::clock;
 
-/// How often the lease is renewed, and slots that are over are given back.
+/// Interval for renewing the lease and reclaiming retired slots.
 const RENEWAL: Duration = Duration::from_millis(200);
-/// How often is looked who has sent.
+/// Interval for checking which sessions have sent packets.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Sessions that get freed slots in one round, for which the table's thread may have to wait.
+/// Maximum number of waiting sessions to install per round. It bounds how long the session table's thread is
+/// blocked.
 const WAITING_PER_ROUND: usize = 1_024;
-/// The same for the slots that are freed after a mass disconnect.
+/// Maximum number of slot pairs to free while holding the lock, so that a mass disconnect does not block the
+/// session table's thread.
 const FREED_PER_LOCK: usize = 256;
 
-/// By pair of slots, so that a walk reads the slots in the order of their memory. This thread has a list of its own, since the table's thread waits for
-/// whoever has the [`State`], and a walk through all sessions takes long.
+/// Indexed by slot pair, so that a scan reads the slots in memory order. This thread keeps its own list,
+/// because holding the [`State`] lock for a long scan would block the session table's thread.
 type Watched = Vec<Option<Watch>>;
 
-/// The session that a pair of slots counts for.
+/// Detects upstream traffic of the session in one slot pair.
 pub(super) struct Watch {
     tunnel: u16,
     shared: Arc<SessionShared>,
-    /// Packets from the subscriber, and their number at the last look.
+    /// The upstream packet counter. `seen` is its value at the last poll.
     packets: &'static AtomicU64,
     seen: u64,
 }
@@ -45,7 +47,8 @@ impl Watch {
         }
     }
 
-    /// Notes it if the subscriber has sent since the last look, and then returns the tunnel.
+    /// If the subscriber has sent packets since the last poll, updates the session's receive time and returns
+    /// its tunnel.
     fn look(&mut self, now_ms: u64) -> Option<u16> {
         let packets = self.packets.load(Relaxed);
         (std::mem::replace(&mut self.seen, packets) != packets).then(|| {
@@ -55,7 +58,7 @@ impl Watch {
     }
 }
 
-/// For as long as there is a fast path.
+/// Runs the maintenance loop until the fast path is dropped.
 pub(super) fn run(seen: &Weak<Shared>) {
     let (mut looked, mut watched) = (Duration::ZERO, Watched::new());
     let mut last_known_uses = 0;
@@ -92,7 +95,7 @@ fn take_waiting(state: &mut State) {
 
 fn take_back(state: &Mutex<State>, watched: &mut Watched) {
     let pairs = std::mem::take(&mut lock(state).retired);
-    // In this order, all that are retired have been written.
+    // Take `written` second, so that every retired pair is known to the list.
     let written = std::mem::take(&mut lock(state).written);
     for (pair, watch) in written {
         watched.resize_with(watched.len().max(pair as usize + 1), || None);
@@ -122,7 +125,8 @@ fn take_back(state: &Mutex<State>, watched: &mut Watched) {
         .for_each(|list| lock(state).plan.free_list(list));
 }
 
-/// Whoever has sent is alive: the packet threads, which know that of all others, do not see him.
+/// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
+/// never see.
 fn note_senders(state: &Mutex<State>, watched: &mut Watched, now_ms: u64) {
     let tunnels: BTreeSet<_> = watched
         .iter_mut()

@@ -1,4 +1,5 @@
-//! Derives from the kernel's policies and SAs which clients Holdfast can reach in transport mode. This module is pure.
+//! Derives from the kernel's policies and SAs which clients Holdfast can reach in transport mode. This module
+//! does no I/O.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -33,7 +34,7 @@ pub enum Unusable {
 /// The result of [`find`].
 #[derive(Debug, Default)]
 pub struct Found {
-    /// From the oldest to the newest.
+    /// The usable SAs, from the oldest to the newest.
     pub associations: Vec<Association>,
     /// The clients that cannot be served.
     pub unusable: Vec<(IpAddr, Unusable)>,
@@ -80,7 +81,7 @@ pub fn find(policies: &[Policy], states: &[State], ports: &[u16], before: &Chann
     }
 }
 
-/// The two ends of a policy that encrypts L2TP from one host to another in transport mode.
+/// Returns the local and remote endpoints if the policy encrypts L2TP in transport mode.
 fn ends(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketAddr)> {
     let ((local, local_port), (peer, peer_port)) = (policy.source, policy.destination);
     let local_port = ports.iter().find(|port| [0, **port].contains(&local_port))?;
@@ -131,7 +132,7 @@ pub(super) mod tests {
     const LOCAL: [u8; 4] = [192, 0, 2, 1];
     const NAT: [u8; 4] = [198, 51, 100, 9];
 
-    /// What strongSwan installs for a client behind a NAT.
+    /// Builds the policy and SAs that strongSwan installs for a client behind a NAT.
     pub fn client(mark: u32, nat_port: u16) -> (Policy, [State; 2]) {
         let [_, block] = Policy::guard(IpAddr::from(LOCAL).into(), 1701);
         let policy = Policy {

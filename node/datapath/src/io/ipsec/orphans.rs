@@ -1,8 +1,9 @@
-//! Finds the SAs and policies of a crashed IKE daemon that conflict with those of its successor. This module is pure.
+//! Finds the SAs and policies of a crashed IKE daemon that conflict with those of its successor. This module
+//! does no I/O.
 //!
-//! A restarted strongSwan counts its marks from 1 again, while the kernel still has the old SAs. Two clients behind one NAT
-//! can then have the same mark, and the kernel cannot tell them apart. Old SAs without such a conflict are left alone,
-//! because they keep their clients online.
+//! A restarted strongSwan counts its marks from 1 again, while the kernel still has the old SAs. Two clients
+//! behind one NAT can then have the same mark, and the kernel cannot tell them apart. Old SAs without such a
+//! conflict are kept, because their clients are still online.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -13,14 +14,14 @@ use crate::io::netlink::ipsec::{Action, Policy, State};
 /// The policies of one negotiation are installed together, but their timestamps can differ by this many seconds.
 const SAME_NEGOTIATION_S: u64 = 1;
 
-/// What must be deleted.
+/// The SAs and policies to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Orphans<'a> {
     pub states: Vec<&'a State>,
     pub policies: Vec<&'a Policy>,
 }
 
-/// Everything with one mark between one local and one remote address.
+/// All policies and SAs with one mark between one local and one remote address.
 #[derive(Default)]
 struct Marked<'a> {
     policies: Vec<&'a Policy>,
@@ -29,7 +30,8 @@ struct Marked<'a> {
     inbound: Vec<(&'a State, Option<u16>)>,
 }
 
-/// Considers a mark only if all its policies between two addresses protect L2TP on one of the `listen` sockets.
+/// Finds the orphans. A mark is considered only if all its policies between two addresses protect L2TP on one
+/// of the `listen` sockets.
 pub fn find<'a>(
     policies: &'a [Policy],
     states: &'a [State],
@@ -92,7 +94,8 @@ impl<'a> Marked<'a> {
             })
     }
 
-    /// strongSwan overwrites an old policy only if it has the same ports. Another one could outrank the new policy.
+    /// Returns the policies that a later negotiation has superseded. strongSwan overwrites an old policy only
+    /// if it has the same ports, and a leftover one could outrank the new policy.
     fn replaced_policies(&self) -> impl Iterator<Item = &'a Policy> {
         self.policies.iter().copied().filter(|old| {
             self.policies

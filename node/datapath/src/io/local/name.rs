@@ -1,9 +1,9 @@
-//! Listening under an abstract name, and finding the listener, on a host where any user can bind any name.
+//! Binds and finds abstract socket names safely, although any user of the host can bind any name.
 //!
-//! A listener takes the plain name if it is free, because earlier releases know no other. Otherwise it appends a random
-//! suffix, which no other user can bind in advance. A client tries the plain name, then every suffixed name in the
-//! kernel's socket list. The name proves nothing: the client checks the listener's user before it sends or reads a
-//! byte.
+//! A listener takes the plain name if it is free, because earlier releases try only that. Otherwise it
+//! appends a random suffix, which no other user can bind in advance. A client tries the plain name, then
+//! every suffixed name in the kernel's socket list. The name proves nothing: the client checks the listener's
+//! user before it sends or reads a byte.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,13 +16,14 @@ use super::{address, is_ours, open, peer};
 
 /// The Unix sockets of this thread's network namespace, one per line; see proc_net(5).
 const SOCKET_LIST: &str = "/proc/thread-self/net/unix";
-/// Between a name and its suffix. An interface name, which is part of the watch's name, cannot contain it.
+/// Separates a name from its suffix. It cannot occur in an interface name, which is part of the watch
+/// socket's name.
 const SEPARATOR: char = '/';
 /// How long a search waits, in total, for listeners whose backlog is full. Their user is unknown until they accept.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long it waits for one of them before it tries the next.
+/// How long a search waits for one busy listener before it tries the next.
 const BUSY_SLICE: Duration = Duration::from_millis(20);
-/// Connections that may wait to be accepted. Those of other users wait there too, until the listener closes them.
+/// The listen backlog. Connections from other users occupy it too, until the listener closes them.
 const BACKLOG: i32 = 1024;
 
 /// The result of a search.

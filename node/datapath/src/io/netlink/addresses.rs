@@ -20,10 +20,11 @@ pub struct OwnAddress {
 }
 
 impl Netlink {
-    /// The primary addresses of an interface come before its secondary ones.
+    /// Lists the IPv4 addresses of all interfaces. The primary addresses of an interface come before its
+    /// secondary ones.
     ///
     /// # Errors
-    /// The kernel did not answer.
+    /// The netlink request failed or timed out.
     pub fn ipv4_addresses(&mut self) -> io::Result<Vec<OwnAddress>> {
         let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
         question.octets(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);

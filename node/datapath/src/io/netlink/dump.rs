@@ -4,14 +4,14 @@ use std::io::{self, Read, Write};
 
 use super::{HEADER, Netlink, Request};
 
-/// The kernel never sends more at once.
+/// Maximum size of one reply datagram from the kernel, in bytes.
 pub(super) const ANSWER_MAX: usize = 32 << 10;
 
 impl Netlink {
-    /// Asks, and hands over the kind of each message that answers, and what stands behind its header.
+    /// Sends a dump request and calls `take` with the type and payload of each reply message.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered; the kernel's.
+    /// The netlink request failed or timed out.
     pub(in crate::io) fn ask_for(
         &mut self,
         question: Request,
@@ -35,7 +35,7 @@ impl Netlink {
     }
 }
 
-/// The messages of one answer, each from its header on.
+/// Iterates over the messages in one netlink datagram. Each item includes the message header.
 pub(super) struct Messages<'a>(pub(super) &'a [u8]);
 
 impl<'a> Iterator for Messages<'a> {
@@ -49,13 +49,13 @@ impl<'a> Iterator for Messages<'a> {
     }
 }
 
-/// `None` if it answers another question.
+/// Returns the message type, or `None` if the message belongs to another request.
 fn kind(message: &[u8], sequence: u32) -> Option<u16> {
     let kind = u16::from_ne_bytes(*message[4..].first_chunk()?);
     (message[8..12] == sequence.to_ne_bytes()).then_some(kind)
 }
 
-/// Of an answer that has ended.
+/// Parses the error code in the final message of a dump.
 fn outcome(message: &[u8]) -> io::Result<()> {
     let error = message[HEADER..]
         .first_chunk()

@@ -8,7 +8,7 @@ use super::lookup::attribute;
 use super::untracked::table_of;
 use super::{Netlink, Request, port_guard};
 
-/// nfnetlink.h, nf_tables.h and nfnetlink_hook.h, where libc has none of them.
+/// Constants from nfnetlink.h, nf_tables.h and nfnetlink_hook.h that libc lacks.
 const GET_CHAINS: u16 = 10 << 8 | 4;
 const CHAIN_TABLE: u16 = 1;
 const CHAIN_NAME: u16 = 3;
@@ -18,28 +18,28 @@ const CHAIN_USES: u16 = 6;
 const GET_HOOKS: u16 = 12 << 8;
 const HOOK_NUMBER: u16 = 1;
 const HOOK_FUNCTION: u16 = 4;
-/// `struct nfgenmsg` in octets: family, version, subsystem.
+/// Size of `struct nfgenmsg` in bytes: family, version, subsystem.
 const MESSAGE_HEADER: usize = 4;
-/// What packets pass that are forwarded.
+/// The netfilter hooks that forwarded packets traverse.
 const PREROUTING: u32 = 0;
 const FORWARD: u32 = 2;
 const POSTROUTING: u32 = 4;
-/// At interfaces: in, out.
+/// Number of netdev hooks: ingress and egress.
 const DEVICE_HOOKS: u32 = 2;
 const DROP: u32 = 0;
-/// The functions of iptables and ip6tables.
+/// The kernel's hook functions for legacy iptables and ip6tables.
 const OLD_FUNCTIONS: [&[u8]; 2] = [b"ipt_do_table", b"ip6t_do_table"];
-/// Their modules.
+/// The kernel modules for legacy iptables and ip6tables.
 const OLD_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
 
-/// Whose rules see packets that are forwarded.
+/// Firewall rules that apply to forwarded packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Filtering {
-    /// Of nf_tables, by which today's iptables works too: the table and the chain.
+    /// An nftables chain, by table name and chain name. Current versions of iptables also use nftables.
     Chain(String, String),
-    /// Of iptables-legacy.
+    /// A table of iptables-legacy.
     Legacy,
-    /// The kernel does not tell.
+    /// The tables of iptables-legacy may exist, but cannot be listed.
     Unknown,
 }
 
@@ -59,7 +59,8 @@ impl fmt::Display for Filtering {
 }
 
 impl Netlink {
-    /// The first who filters; `None` if nobody does. The rules for the interface `tun` are our own. To be asked of `NETLINK_NETFILTER`.
+    /// Returns the first firewall chain or table that applies to forwarded packets. Ignores Holdfast's own
+    /// tables for the interface `tun`. Requires a `NETLINK_NETFILTER` socket.
     ///
     /// # Errors
     /// EPERM without CAP_NET_ADMIN.
@@ -72,7 +73,7 @@ impl Netlink {
                 .or_else(|| filtering(message).filter(|(table, _)| !own.contains(table)));
         });
         match asked {
-            // No nf_tables.
+            // The kernel has no nf_tables.
             Err(error) if lacks(&error) => {}
             outcome => outcome?,
         }
@@ -82,7 +83,7 @@ impl Netlink {
         }
     }
 
-    /// Tables of iptables-legacy, with rules or without.
+    /// Detects tables of iptables-legacy, including empty ones.
     fn old_filtering(&mut self) -> io::Result<Option<Filtering>> {
         let mut is_there = false;
         for family in [libc::AF_INET, libc::AF_INET6] {
@@ -108,13 +109,13 @@ impl Netlink {
     }
 }
 
-/// For kernels that do not tell who has hooked in, such as Debian's.
+/// Detects iptables-legacy through /proc, for kernels that cannot list netfilter hooks, such as Debian's.
 fn old_tables() -> Option<Filtering> {
     OLD_MODULES.iter().find_map(
         |module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
             Ok(names) => (!names.is_empty()).then_some(Filtering::Legacy),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            // Root alone may read it.
+            // Only root may read the file.
             Err(_) => {
                 let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
                 (!is_unused(module, &modules)).then_some(Filtering::Unknown)
@@ -123,14 +124,15 @@ fn old_tables() -> Option<Filtering> {
     )
 }
 
-/// systemd loads `ip_tables` on every host. Each table is another module, which uses it.
+/// Returns whether `module` is loaded but has no users. systemd loads `ip_tables` on every host, but each
+/// table is a separate module that uses it.
 fn is_unused(module: &str, modules: &str) -> bool {
-    // Name, size, how many use it.
+    // The columns are name, size and use count.
     let mut lines = modules.lines().map(|line| line.split(' '));
     lines.any(|mut words| words.next() == Some(module) && words.nth(1) == Some("0"))
 }
 
-/// Whether a kernel has no such part.
+/// Returns whether the error means that the kernel lacks the subsystem.
 fn lacks(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
@@ -144,7 +146,7 @@ fn about(family: libc::c_int, kind: u16) -> Request {
     request
 }
 
-/// Table and name of a chain, if packets pass it that are forwarded, and not all as they are.
+/// Returns the table and name of a chain if forwarded packets traverse it, and it has rules or a drop policy.
 fn filtering(message: &[u8]) -> Option<(String, String)> {
     let family = i32::from(*message.first()?);
     let attributes = message.get(MESSAGE_HEADER..)?;
@@ -165,7 +167,7 @@ fn filtering(message: &[u8]) -> Option<(String, String)> {
         libc::NFPROTO_NETDEV => hook < DEVICE_HOOKS,
         _ => false,
     };
-    // A base chain is used by its rules alone.
+    // The use count of a base chain equals its number of rules.
     let has_rules = number(attributes, CHAIN_USES).is_none_or(|uses| uses > 0);
     let drops = number(attributes, CHAIN_POLICY) == Some(DROP);
     (is_passed && (has_rules || drops)).then_some((text(CHAIN_TABLE)?, text(CHAIN_NAME)?))
@@ -175,7 +177,7 @@ fn filtering(message: &[u8]) -> Option<(String, String)> {
 mod tests {
     use super::*;
 
-    /// The chain `c` of the table `t`.
+    /// Builds the message for chain `c` of table `t`.
     fn chain(family: i32, hook: u32, policy: u32, uses: u32) -> Vec<u8> {
         let mut place = Request(Vec::new());
         place.attribute(1, &hook.to_be_bytes());

@@ -10,24 +10,25 @@ use ipnet::IpNet;
 use super::lookup::{ROUTE_HEADER, address, attribute, word};
 use super::{Netlink, ROUTE_PROTOCOL, Request};
 
-/// `NETLINK_GET_STRICT_CHK`: the kernel looks at what a dump is asked for. One before 4.20 does not know it and sends all tables.
+/// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
+/// option and send all tables.
 const STRICT: libc::c_int = 12;
 
 impl Netlink {
-    /// All of it, of both families.
+    /// Returns all IPv4 and IPv6 destinations in the local routing table.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
         let mut networks = Vec::new();
         self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(own(route)))?;
         Ok(networks)
     }
 
-    /// The destinations of our routes through an interface in a table, each with its metric.
+    /// Returns the destination and metric of each Holdfast route through `interface` in `table`.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         let mut routes = Vec::new();
         self.dump_routes(0, ROUTE_PROTOCOL, |route| {
@@ -36,11 +37,12 @@ impl Netlink {
         Ok(routes)
     }
 
-    /// Those of a table and a protocol; 0 is any.
+    /// Dumps the routes that match `table` and `protocol`. A value of 0 matches all.
     fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let on: libc::c_int = 1;
         let length = size_of_val(&on) as libc::socklen_t;
-        // SAFETY: the descriptor is open, and the value an int of the length that is told. Without it more is sent, which callers sort out.
+        // SAFETY: the descriptor is open, and the value is an int of the given length. If the call fails, the
+        // kernel sends additional routes, which the callers filter out.
         let _ = unsafe {
             let value = std::ptr::from_ref(&on).cast();
             libc::setsockopt(self.socket.as_raw_fd(), libc::SOL_NETLINK, STRICT, value, length)
@@ -76,7 +78,7 @@ impl Netlink {
     }
 }
 
-/// The destination of a route, if it is one of the local table.
+/// Returns the destination of a route if the route is in the local table.
 fn own(route: &[u8]) -> Option<IpNet> {
     let head = route.get(..ROUTE_HEADER)?;
     let (length, table) = (head[1], head[4]);

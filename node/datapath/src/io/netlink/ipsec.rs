@@ -53,16 +53,16 @@ const GUARD_BLOCK: u32 = u32::MAX;
 /// What a policy does with a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Encrypts it with ESP in transport mode.
+    /// Encrypts the packet with ESP in transport mode.
     Transport,
-    /// Encrypts it with ESP in another mode.
+    /// Encrypts the packet with ESP in another mode.
     Tunnel,
-    /// May let it pass without encryption.
+    /// May let the packet pass without encryption.
     Pass,
     Block,
 }
 
-/// A policy, as far as Holdfast needs it. A port or protocol of 0 matches all.
+/// The fields of an IPsec policy that Holdfast needs. A port or protocol of 0 matches all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     pub source: (IpNet, u16),
@@ -77,7 +77,7 @@ pub struct Policy {
     pub action: Action,
     /// The kernel's ID, or 0 for a policy that is not installed.
     pub index: u32,
-    /// In seconds since 1970, or 0 for a policy that is not installed.
+    /// Installation time in seconds since 1970, or 0 for a policy that is not installed.
     pub added: u64,
 }
 
@@ -93,13 +93,13 @@ pub struct State {
     pub set_mark: u32,
     /// The source and destination ports of ESP in UDP.
     pub nat_ports: Option<(u16, u16)>,
-    /// The kernel's name.
+    /// The kernel's name for the cipher.
     pub cipher: String,
-    /// In seconds since 1970.
+    /// Installation time in seconds since 1970.
     pub added: u64,
 }
 
-/// What the kernel has announced.
+/// The result of waiting for an IPsec change notification from the kernel.
 #[derive(Debug)]
 pub enum Notice {
     /// These policies were added, and there may be other changes.
@@ -130,7 +130,7 @@ impl Policy {
         ]
     }
 
-    /// Whether it is the installed form of this policy.
+    /// Returns whether this policy equals `wanted`, apart from the fields that the kernel assigns.
     pub fn is(&self, wanted: &Self) -> bool {
         *wanted
             == Self {
@@ -140,7 +140,7 @@ impl Policy {
             }
     }
 
-    /// The local and the remote end of its selector.
+    /// Returns the local and the remote end of the policy's selector.
     pub fn local_and_remote(&self) -> [(IpNet, u16); 2] {
         match self.direction {
             OUT => [self.source, self.destination],
@@ -148,7 +148,7 @@ impl Policy {
         }
     }
 
-    /// Whether it can apply to packets without a mark, and so to packets on the fast path.
+    /// Returns whether the policy can apply to packets without a mark, and so to packets on the fast path.
     pub fn applies_to_plain_traffic(&self) -> bool {
         let is_guard = Self::guard(self.source.0, self.source.1)
             .iter()
@@ -156,7 +156,7 @@ impl Policy {
         self.direction <= FORWARD && self.mark.0 == 0 && self.interface_id == 0 && !is_guard
     }
 
-    /// Whether it applies to a datagram that a local socket sends with this mark.
+    /// Returns whether the policy applies to a datagram that a local socket sends with this mark.
     pub fn matches(&self, from: SocketAddr, to: SocketAddr, mark: u32) -> bool {
         let has = |(net, port): (IpNet, u16), end: SocketAddr| {
             net.contains(&end.ip()) && [0, end.port()].contains(&port)
@@ -167,7 +167,7 @@ impl Policy {
             && has(self.destination, to)
     }
 
-    /// Whether it can apply to datagrams that a local socket sends.
+    /// Returns whether the policy can apply to datagrams that a local socket sends.
     pub fn is_for_local_udp(&self) -> bool {
         self.direction == OUT && self.interface_id == 0 && [0, UDP].contains(&self.protocol)
     }
@@ -211,7 +211,7 @@ impl Policy {
 }
 
 impl State {
-    /// `None` for any other kind of SA.
+    /// Parses an SA. Returns `None` unless it encrypts with ESP in transport mode.
     fn parse(message: &[u8]) -> Option<Self> {
         let (info, attributes) = message.split_at_checked(STATE)?;
         let algorithm = attribute(attributes, AEAD).or_else(|| attribute(attributes, CIPHER))?;
@@ -235,17 +235,18 @@ impl State {
 }
 
 impl Netlink {
-    /// All policies. This and the following functions need a `NETLINK_XFRM` socket and `CAP_NET_ADMIN`.
+    /// Lists all IPsec policies. This and the following functions need a `NETLINK_XFRM` socket and
+    /// `CAP_NET_ADMIN`.
     pub(in crate::io) fn ipsec_policies(&mut self) -> io::Result<Vec<Policy>> {
         self.dump(GET_POLICY, Policy::parse)
     }
 
-    /// The transport-mode SAs that encrypt.
+    /// Lists the transport-mode SAs that encrypt.
     pub(in crate::io) fn ipsec_states(&mut self) -> io::Result<Vec<State>> {
         self.dump(GET_SA, State::parse)
     }
 
-    /// Adds a policy of [`Policy::guard`], or leaves it as it is.
+    /// Installs a policy from [`Policy::guard`]. Succeeds if the policy already exists.
     pub(in crate::io) fn add_guard(&mut self, policy: &Policy) -> io::Result<()> {
         let (source, port) = policy.source;
         let mut info = [0; POLICY];
@@ -283,14 +284,14 @@ impl Netlink {
         self.ask_with_mark(request, (state.mark, u32::MAX))
     }
 
-    /// A socket for [`Self::next_ipsec_notice`].
+    /// Opens a socket that is subscribed to IPsec changes, for [`Self::next_ipsec_notice`].
     pub(in crate::io) fn watch_ipsec() -> io::Result<Self> {
         let netlink = Self::open_to(libc::NETLINK_XFRM)?;
         bind(netlink.socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
         Ok(netlink)
     }
 
-    /// Waits for the next change of a policy or SA. An error, such as an overflow, counts as a change.
+    /// Waits for the next change of a policy or SA. An error, such as an overflow, is reported as a change.
     pub(in crate::io) fn next_ipsec_notice(&mut self, limit: Duration) -> Notice {
         // A timeout of zero would wait for ever.
         let _ = self

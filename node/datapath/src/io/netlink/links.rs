@@ -1,4 +1,4 @@
-//! The interfaces of this host.
+//! Lists this host's network interfaces, with their VLAN, bond, qdisc and XDP settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -6,11 +6,11 @@ use std::io;
 use super::lookup::{attribute, word};
 use super::{Netlink, Request};
 
-/// `struct ifinfomsg` in octets: family, padding, type, index, flags, change.
+/// Size of `struct ifinfomsg` in bytes: family, padding, type, index, flags, change.
 const LINK_HEADER: usize = 16;
-/// `RTEXT_FILTER_SKIP_STATS`: counters make an answer long.
+/// `RTEXT_FILTER_SKIP_STATS` omits the interface counters, which keeps the reply short.
 const WITHOUT_COUNTERS: u32 = 8;
-/// if_link.h, where libc has none of them.
+/// Constants from if_link.h that libc lacks.
 const LINK_NAMESPACE: u16 = 37;
 const PROGRAM: u16 = 43;
 const PROGRAM_ID: u16 = 4;
@@ -24,60 +24,60 @@ const CARRIER: u32 = (libc::IFF_LOWER_UP | libc::IFF_RUNNING) as u32;
 /// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
 const QDISC_HEADER: usize = 20;
 
-/// An interface.
+/// A network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// What names it for as long as it lives: made anew it has another one.
+    /// Interface index. A recreated interface gets a new index.
     pub index: u32,
-    /// Its name.
+    /// Interface name.
     pub name: String,
-    /// Such as `vlan` or `bridge`; empty for most network cards.
+    /// Link type, such as `vlan` or `bridge`. Empty for most NICs.
     pub kind: String,
-    /// Its Ethernet address, if it is Ethernet.
+    /// MAC address of an Ethernet interface.
     pub address: Option<[u8; 6]>,
-    /// Octets of an IP packet.
+    /// Maximum size of an IP packet in bytes.
     pub mtu: u32,
-    /// The interface below it, if that is in the same network namespace.
+    /// Index of the parent interface, if that is in the same network namespace.
     pub below: Option<u32>,
-    /// The bridge or bond that it belongs to.
+    /// Index of the bridge or bond that the interface belongs to.
     pub master: Option<u32>,
-    /// What it is on the interface below.
+    /// VLAN settings, if the interface is a VLAN.
     pub vlan: Option<Vlan>,
-    /// Its settings, if it is a bond.
+    /// Bond settings, if the interface is a bond.
     pub bond: Option<Bond>,
     /// The kinds of its root qdisc and of all qdiscs that an operator has added, such as `mq` and `tbf` (tc(8)).
     pub qdiscs: BTreeSet<String>,
-    /// The number of the XDP program that sees its packets; 0: none.
+    /// ID of the attached XDP program, or 0 if there is none.
     pub program: u32,
     /// Whether it is up and has a carrier.
     pub has_carrier: bool,
 }
 
-/// A VLAN.
+/// Settings of a VLAN interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vlan {
-    /// Its number.
+    /// VLAN ID.
     pub id: u16,
-    /// Whether it is one of IEEE 802.1Q, not a provider's (802.1ad).
+    /// Whether the tag is IEEE 802.1Q rather than 802.1ad (Q-in-Q).
     pub is_plain: bool,
-    /// Whether its frames have priorities by what is in them.
+    /// Whether an egress QoS map sets the priority of the VLAN's frames.
     pub has_priorities: bool,
 }
 
-/// How a bond spreads frames over its members, by the names of ip-link(8).
+/// How a bond distributes frames over its members. The values use the names from ip-link(8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bond {
-    /// Such as `802.3ad`.
+    /// Bonding mode, such as `802.3ad`.
     pub mode: &'static str,
     /// Its `xmit_hash_policy`, such as `layer3+4`.
     pub hash_policy: &'static str,
 }
 
 impl Netlink {
-    /// All interfaces of this network namespace.
+    /// Lists all interfaces of this network namespace.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn links(&mut self) -> io::Result<Vec<Link>> {
         let mut question = Request::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
         question.octets(&[0; LINK_HEADER]);
@@ -92,7 +92,8 @@ impl Netlink {
         Ok(links)
     }
 
-    /// A link message names only the root qdisc, which on a multiqueue NIC is usually `mq`.
+    /// Adds the operator's qdiscs to `links`. A link message names only the root qdisc, which on a multiqueue
+    /// NIC is usually `mq`.
     fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
         let mut by_index: BTreeMap<u32, &mut Link> =
             links.iter_mut().map(|link| (link.index, link)).collect();
@@ -190,7 +191,7 @@ fn bond(data: &[u8]) -> Bond {
     }
 }
 
-/// Texts end with a zero.
+/// Decodes a NUL-terminated string.
 fn text(octets: &[u8]) -> String {
     let end = octets
         .iter()
@@ -211,7 +212,7 @@ mod tests {
         inner.0
     }
 
-    /// `eth1.7` on interface 3, as Linux tells it.
+    /// Builds the kernel's link message for VLAN `eth1.7` on interface 3.
     fn message(protocol: i32, more: &[(u16, &[u8])]) -> Vec<u8> {
         let mut head = vec![0; LINK_HEADER];
         (head[2], head[4]) = (1, 9);

@@ -8,76 +8,77 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{HEADER, Netlink, Request, acknowledgement, family};
 
-/// `RTM_F_FIB_MATCH` of linux/rtnetlink.h. A kernel before 4.13 does not know it and answers as for one address.
+/// `RTM_F_FIB_MATCH` from linux/rtnetlink.h. Kernels before 4.13 ignore the flag and reply with a host route.
 const FIB_MATCH: u32 = 0x2000;
-/// `RTNH_F_DEAD` and `RTNH_F_LINKDOWN`: no link, or none with a carrier.
+/// `RTNH_F_DEAD` and `RTNH_F_LINKDOWN`: the next hop's link is down or has no carrier.
 const UNUSABLE: u32 = 1 | 16;
-/// `struct rtmsg` in octets.
+/// Size of `struct rtmsg` in bytes.
 pub(super) const ROUTE_HEADER: usize = 12;
-/// Where its flags are.
+/// Offset of `rtm_flags` in a route message.
 const FLAGS: usize = HEADER + 8;
-/// `NLA_TYPE_MASK`: without what says how the value is made.
+/// `NLA_TYPE_MASK`, which removes the nesting and byte order flags from an attribute type.
 const KIND: u16 = 0x3fff;
-/// `struct rtnexthop` in octets.
+/// Size of `struct rtnexthop` in bytes.
 const WAY_HEADER: usize = 8;
 
-/// Root name servers in different networks: every provider has routes to them, whether by default or one by one. Nothing is sent there.
+/// Root DNS servers in different networks, used to check for routes to the internet. Every provider has a
+/// default route or specific routes to them. No packets are sent to them.
 pub const INTERNET: [IpAddr; 4] = [
     IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4)),
     IpAddr::V4(Ipv4Addr::new(192, 5, 5, 241)),
     IpAddr::V4(Ipv4Addr::new(193, 0, 14, 129)),
     IpAddr::V4(Ipv4Addr::new(202, 12, 27, 33)),
 ];
-/// The same where subscribers have IPv6 alone.
+/// The IPv6 equivalent of [`INTERNET`], used if subscribers have only IPv6.
 pub const INTERNET6: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0x503, 0xba3e, 0, 0, 0, 2, 0x30)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0x7fd, 0, 0, 0, 0, 0, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdc3, 0, 0, 0, 0, 0, 0x35)),
 ];
 
-/// A route that the kernel would take.
+/// The result of a route lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Length of its prefix; 0 is the default route.
+    /// Prefix length; 0 is the default route.
     pub prefix: u8,
-    /// Index of its interface; `None` where it has several next hops.
+    /// Index of the output interface, or `None` for a multipath route.
     pub interface: Option<u32>,
-    /// The router it goes by; `None` where it has several or needs none.
+    /// The gateway, or `None` for a multipath or directly connected route.
     pub gateway: Option<IpAddr>,
 }
 
-/// One way of a route.
+/// One next hop of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hop {
     /// Index of the interface.
     pub interface: u32,
-    /// The router there; `None`: the destination is on the link.
+    /// The gateway, or `None` if the destination is directly connected.
     pub router: Option<IpAddr>,
 }
 
 impl Netlink {
-    /// The route from an address of ours to another; `None` if there is none, or one that drops, refuses, or has no carrier, or
-    /// if the address is not ours.
+    /// Looks up the route from the local address `from` to `to`. Returns `None` if there is no route, if the
+    /// route drops or rejects packets or has no carrier, or if `from` is not local.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn find_route(&mut self, from: Option<IpAddr>, to: IpAddr) -> io::Result<Option<Found>> {
         self.look_up(lookup(from, to, None), route)
     }
 
-    /// The route of a packet that comes in by `interface` from somebody else; `None` also if the host does not forward, or would drop it
-    /// for its source.
+    /// Looks up the route for a forwarded packet that arrives on `interface`. Returns `None` if there is no
+    /// usable route, forwarding is disabled, or the source address would be rejected.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn find_forward(&mut self, from: IpAddr, interface: u32, to: IpAddr) -> io::Result<Option<Found>> {
         self.look_up(lookup(Some(from), to, Some(interface)), route)
     }
 
-    /// The routers by which an address is reached; none if it is on a link of ours, or out of reach.
+    /// Returns the gateways towards `to`. The list is empty if `to` is directly connected or unreachable.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn find_routers(&mut self, to: IpAddr) -> io::Result<Vec<IpAddr>> {
         let found = self.look_up(lookup(None, to, None), |answer, sequence| {
             route(answer, sequence)?;
@@ -86,10 +87,11 @@ impl Netlink {
         found.map(Option::unwrap_or_default)
     }
 
-    /// All ways from one address to another: ours, or one behind the interface `came_by`. None if there is no route.
+    /// Returns all next hops towards `to`, or an empty list if there is no route. `from` is a local address,
+    /// or the source of a packet that arrives on the interface `came_by`.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn find_hops(
         &mut self,
         from: Option<IpAddr>,
@@ -128,8 +130,8 @@ impl Netlink {
     }
 }
 
-/// What the kernel says in place of a route: unreachable or no forwarding, prohibit, a source that came by the wrong interface, blackhole
-/// or an address that is not ours, and that it has no such family.
+/// Returns whether the error means "no route": unreachable or forwarding disabled, a prohibit route, a failed
+/// reverse path check, a blackhole route or non-local source, or an unsupported address family.
 fn is_no_route(error: &io::Error) -> bool {
     let codes = [
         libc::ENETUNREACH,
@@ -160,7 +162,8 @@ fn lookup(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> Request {
     request
 }
 
-/// The route in an answer to the question `sequence`: `Some(None)` if it is of no use, `None` if this is no such answer.
+/// Parses the route in the reply to request `sequence`. Returns `Some(None)` for an unusable route, and
+/// `None` for any other message.
 fn route(answer: &[u8], sequence: u32) -> Option<Option<Found>> {
     let head = answer.first_chunk::<{ HEADER + ROUTE_HEADER }>()?;
     let word = |at: usize| u32::from_ne_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
@@ -178,7 +181,7 @@ fn route(answer: &[u8], sequence: u32) -> Option<Option<Found>> {
     }))
 }
 
-/// The interface and the attributes of each way of a route: its own, or those of several.
+/// Returns the output interface and the attributes of the route itself and of each multipath next hop.
 fn ways(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
     let interface = attribute(attributes, libc::RTA_OIF).and_then(word);
     let mut found = vec![(interface, attributes)];
@@ -211,7 +214,7 @@ fn routers(attributes: &[u8]) -> Vec<IpAddr> {
     ways.filter_map(|(_, way)| router(way)).collect()
 }
 
-/// RTA_VIA has the family before an address of another one.
+/// Parses the gateway. A gateway of the other address family is in RTA_VIA, after a two-byte family field.
 fn router(attributes: &[u8]) -> Option<IpAddr> {
     let via = || attribute(attributes, libc::RTA_VIA)?.get(2..);
     attribute(attributes, libc::RTA_GATEWAY)
@@ -228,7 +231,7 @@ pub(super) fn word(octets: &[u8]) -> Option<u32> {
     octets.try_into().map(u32::from_ne_bytes).ok()
 }
 
-/// The value of the first attribute of a kind.
+/// Returns the value of the first attribute of type `wanted`.
 pub(in crate::io) fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
         let head = attributes.first_chunk::<4>()?;
@@ -247,7 +250,7 @@ mod tests {
 
     const ROUTER: [u8; 4] = [10, 1, 1, 1];
 
-    /// A route of a /16 by interface 7.
+    /// Builds a reply with a /16 route through interface 7.
     fn answer(kind: u8, flags: u32) -> Vec<u8> {
         let mut answer = vec![0; HEADER + ROUTE_HEADER];
         answer[4..6].copy_from_slice(&libc::RTM_NEWROUTE.to_ne_bytes());

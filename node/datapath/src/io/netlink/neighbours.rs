@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use super::lookup::{address, attribute, word};
 use super::{Netlink, Request, family};
 
-/// `struct ndmsg` in octets: family, padding, interface, state, flags, type.
+/// Size of `struct ndmsg` in bytes: family, padding, interface, state, flags, type.
 const NEIGHBOUR_HEADER: usize = 12;
-/// neighbour.h, where libc has none of them.
+/// Constants from neighbour.h that libc lacks.
 const DESTINATION: u16 = 1;
 const MAC: u16 = 2;
 const MORE_FLAGS: u16 = 15;
@@ -36,10 +36,10 @@ pub struct Neighbour {
 }
 
 impl Netlink {
-    /// The neighbour tables of both families.
+    /// Lists the IPv4 and IPv6 neighbour tables.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn neighbours(&mut self) -> io::Result<Vec<Neighbour>> {
         let mut question = Request::new(libc::RTM_GETNEIGH, libc::NLM_F_DUMP);
         question.octets(&[0; NEIGHBOUR_HEADER]);

@@ -13,7 +13,8 @@ pub(super) fn table_of(tun: &str) -> String {
     format!("holdfast-{tun}-ports")
 }
 
-/// Guards exactly these ports. Without any, it removes the table. `tun` tells the daemons of one host apart.
+/// Replaces the set of guarded ports. An empty list removes the nftables table. `tun` distinguishes the
+/// daemons on one host.
 ///
 /// # Errors
 /// EPERM without `CAP_NET_ADMIN`; EOPNOTSUPP or ENOENT if the kernel has no nftables for the netdev family.
@@ -25,7 +26,7 @@ pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
         request.attribute(1, &table);
         request
     };
-    // A table can be deleted only if it exists.
+    // Create the table first, because deleting a missing table fails.
     let mut messages = vec![message(NEW_TABLE, libc::NLM_F_CREATE), message(DELETE_TABLE, 0)];
     messages.extend(ports.first().map(|_| message(NEW_TABLE, libc::NLM_F_CREATE)));
     for port in ports {

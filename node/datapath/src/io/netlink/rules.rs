@@ -5,9 +5,9 @@ use std::io;
 use super::lookup::{attribute, word};
 use super::{Netlink, Request};
 
-/// `struct fib_rule_hdr` in octets.
+/// Size of `struct fib_rule_hdr` in bytes.
 const RULE_HEADER: usize = 12;
-/// fib_rules.h, where libc has none of them.
+/// Constants from fib_rules.h that libc lacks.
 const INPUT_INTERFACE: u16 = 3;
 const MARK: u16 = 10;
 const MARK_MASK: u16 = 16;
@@ -15,10 +15,10 @@ const VRF: u16 = 19;
 const UID_RANGE: u16 = 20;
 
 impl Netlink {
-    /// Whether a packet's route may depend on the interface by which it came.
+    /// Returns whether a packet's route may depend on its input interface.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn routes_by_interface(&mut self) -> io::Result<bool> {
         self.any_rule(|rule| {
             [INPUT_INTERFACE, VRF]
@@ -27,10 +27,10 @@ impl Netlink {
         })
     }
 
-    /// Whether the packets that `user` sends may be routed differently from root's.
+    /// Returns whether the packets that `user` sends may be routed differently from root's.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
         let range = |rule: &[u8]| {
             let (first, last) = attribute(rule, UID_RANGE)?.split_at_checked(4)?;
@@ -39,10 +39,10 @@ impl Netlink {
         self.any_rule(|rule| range(rule).is_some_and(|range| range.contains(&user) != range.contains(&0)))
     }
 
-    /// The lowest packet mark that a rule treats differently from a packet without a mark.
+    /// Returns the lowest packet mark that a rule treats differently from no mark.
     ///
     /// # Errors
-    /// The question could not be asked, or was not answered.
+    /// The netlink request failed or timed out.
     pub fn lowest_routed_mark(&mut self) -> io::Result<Option<u32>> {
         let mut marks = Vec::new();
         self.any_rule(|rule| {
@@ -66,7 +66,7 @@ impl Netlink {
             is_so |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
         });
         match asked {
-            // A kernel without rules.
+            // The kernel does not support policy routing.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(false),
             asked => asked.map(|()| is_so),
         }

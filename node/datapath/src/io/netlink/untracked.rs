@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{HEADER, PATIENCE, Request};
 
-/// nfnetlink.h and nf_tables.h, where libc has none of them.
+/// Constants from nfnetlink.h and nf_tables.h that libc lacks.
 const NFTABLES: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
@@ -21,33 +21,35 @@ pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
 const NEW_RULE: u16 = NFTABLES << 8 | 6;
 pub(in crate::io) const NESTED: u16 = 1 << 15;
 const OWNER: u32 = 2;
-/// Before connection tracking.
+/// Chain priority `raw`, which runs before connection tracking.
 const RAW: i32 = -300;
 const PREROUTING: u32 = 0;
 const OUTPUT: u32 = 3;
 const REGISTER: u32 = 1;
-/// What `meta` reads.
+/// Keys of the nftables `meta` expression.
 const INPUT_INTERFACE: u32 = 6;
 const OUTPUT_INTERFACE: u32 = 7;
 const PROTOCOL: u32 = 16;
-/// Where the ports stand in a UDP header.
+/// Offsets of the ports in a UDP header.
 const SOURCE: u32 = 0;
 const DESTINATION: u32 = 2;
-/// An interface's name fills a register.
+/// Interface names are padded to the size of a register, in bytes.
 const NAME: usize = 16;
 
-/// The table, for as long as this lives.
+/// Owns the nftables table of `notrack` rules. The table exists until this value is dropped.
 #[derive(Debug)]
 pub struct Untracked(#[allow(dead_code, reason = "it keeps the table")] Socket);
 
 impl Untracked {
-    /// For subscribers behind the interface `tun`, and LACs that reach us at these ports. The port 0 stands for IP protocol 115.
+    /// Creates the table for subscriber traffic on the interface `tun` and for L2TP traffic on the local
+    /// `ports`. Port 0 means IP protocol 115.
     ///
     /// # Errors
-    /// EPERM without CAP_NET_ADMIN; EOPNOTSUPP or ENOENT where the kernel lacks nf_tables or a part of it.
+    /// EPERM without CAP_NET_ADMIN; EOPNOTSUPP or ENOENT if the kernel lacks nf_tables or a part of it.
     pub fn make(tun: &str, ports: &[u16]) -> io::Result<Self> {
         match send(&batch(tun, ports, OWNER)) {
-            // An older kernel: the table stays, and is made anew by the next process.
+            // Older kernels lack the owner flag. The table then outlives the process, and the next process
+            // recreates it.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EINVAL)) => {
                 send(&batch(tun, ports, 0)).map(Self)
             }
@@ -56,12 +58,11 @@ impl Untracked {
     }
 }
 
-/// The name of the table.
 pub(super) fn table_of(tun: &str) -> String {
     format!("holdfast-{tun}")
 }
 
-/// The kernel takes all of it or nothing.
+/// Sends an nftables batch, which the kernel applies atomically.
 pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
     let family = Domain::from(libc::AF_NETLINK);
     let protocol = Protocol::from(libc::NETLINK_NETFILTER);
@@ -88,7 +89,7 @@ pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
 fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
     let table = table_of(tun);
     let mut messages = vec![
-        // What an earlier process left goes first, and can only if it is there.
+        // Delete the table of an earlier process. Create it first, because deleting a missing table fails.
         of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, None),
         of_table(DELETE_TABLE, 0, &table, None),
         of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, Some(flags)),
@@ -112,13 +113,13 @@ fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
     transaction(messages)
 }
 
-/// The messages as one batch, of which only the last is acknowledged.
+/// Encodes the messages as one batch, in which only the last message is acknowledged.
 pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
     let last = messages.len();
     let mut octets = frame(BATCH_BEGIN).finish(0);
     for (index, mut message) in messages.into_iter().enumerate() {
         if index + 1 < last {
-            // One word is enough, and each mistake brings its own.
+            // One acknowledgement is enough. The kernel reports errors even without this flag.
             message.0[6] &= !(libc::NLM_F_ACK as u8);
         }
         octets.extend(message.finish(index as u32 + 1));
@@ -161,7 +162,7 @@ fn chain(table: &str, name: &str, hook: u32) -> Request {
     request
 }
 
-/// Packets that fit all expressions are not tracked.
+/// Builds a `notrack` rule for packets that match all `expressions`.
 fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> Request {
     let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
     request.attribute(1, &text(table));
@@ -181,7 +182,7 @@ fn meta(key: u32) -> Vec<u8> {
     expression("meta", &[(1, REGISTER), (2, key)])
 }
 
-/// The interface by which the kernel would send the packet on.
+/// Builds a `fib` expression that loads the name of the packet's output interface.
 fn way_out() -> Vec<u8> {
     expression("fib", &[(1, REGISTER), (2, 2), (3, 2)])
 }

@@ -1,6 +1,7 @@
-//! Announces the hosts behind a pseudowire on the trunk, when this node has taken the pseudowire over.
+//! Announces the MAC addresses behind a pseudowire on the trunk, after the pseudowire has moved to this node.
 //!
-//! A killed daemon leaves its port up. Without an announcement, the switch would send a silent host's frames there for minutes.
+//! A killed daemon leaves its port up. Without an announcement, the switch would keep sending frames for an
+//! idle host to that port for minutes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,8 +12,8 @@ use holdfast_protocol::SessionIds;
 use super::Worker;
 use crate::dataplane::ethernet::frame;
 
-/// The pauses between the rounds in which each host is announced. A frame can get lost, and a host that the former owner
-/// has learned last can be reported late.
+/// Delays between the rounds of announcements. Several rounds are needed because a frame can be lost, and the
+/// hosts that the former owner learned last can be reported late.
 const PAUSES: [Duration; 3] = [
     Duration::from_millis(100),
     Duration::from_millis(400),
@@ -37,7 +38,7 @@ pub(super) struct Announcements {
 struct Progress {
     ids: SessionIds,
     round: usize,
-    /// In the pseudowire's stations.
+    /// Position in the pseudowire's MAC table.
     position: usize,
 }
 

@@ -1,9 +1,9 @@
-//! After a stall or a restart, the packets that have queued up are cleared before anything else is handled.
+//! Clears the packets that queued up during a stall or a restart, before the thread handles anything else.
 //!
-//! Old user data is better lost than late. Control traffic is kept unless the stall was long ([`Keep`]): a node that
-//! stalls repeatedly would otherwise drop every retransmission too, and the LAC would give up the tunnel. Table updates
-//! are never dropped. Nor are messages of the control side that wait to be sent: repeated control messages are
-//! harmless, and PPP frames carry a deadline.
+//! Old user data is dropped rather than delivered late. Control traffic is kept unless the stall was long
+//! ([`Keep`]): a node that stalls repeatedly would otherwise drop every retransmission too, and the LAC would
+//! give up the tunnel. Table updates are never dropped. Outgoing control plane messages are also kept,
+//! because duplicate control messages are harmless and PPP frames carry a deadline.
 //!
 //! The batch that the thread was working on when it stalled is handled as usual.
 
@@ -27,12 +27,15 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::io::shard::backlog";
 
-/// Messages that are thrown away from one socket, or packets from one TUN queue. More than a socket's queue holds: the
-/// kernel counts an empty datagram as more than 600 octets, and doubles the room that we ask for. A TUN queue has 500 packets. So only what comes in during the
-/// clearing gets beyond it, and a flood holds the thread for some ten milliseconds.
+/// Maximum number of messages to discard from one socket, or packets from one TUN queue.
+///
+/// This exceeds the capacity of a socket: the kernel doubles the requested buffer size, but charges more than
+/// 600 bytes even for an empty datagram. A TUN queue holds 500 packets. Only traffic that arrives during the
+/// clearing can therefore reach the limit, and a flood delays the thread for roughly ten milliseconds.
 const BACKLOG_LIMIT: u64 = 16_384;
 
-/// After a longer stall, the LAC has retransmitted every control message (RFC 2661 §5.8 suggests at most 8 seconds between copies).
+/// Queued control messages are dropped after a longer stall, because the LAC has retransmitted all of them by
+/// then (RFC 2661 §5.8 suggests at most 8 seconds between copies).
 const CONTROL_LIFE: Duration = Duration::from_secs(10);
 
 /// The control traffic that is still handled while the backlog is cleared.
@@ -90,13 +93,15 @@ impl Worker {
             "the packet thread did not run for at least stalled_ms milliseconds and dropped the packets \
              that queued up; check whether the host is short of CPU or was suspended"
         );
-        // The clearing is not itself a stall, or a flood could keep the thread at it.
+        // Do not treat the time spent clearing as another stall. A flood could otherwise keep the thread
+        // clearing forever.
         let now = clock::since_boot();
         self.stall = StallDetector::new(now);
         now
     }
 
-    /// Returns how many datagrams from LACs and how many packets from the core were dropped.
+    /// Drains all input queues. Returns the number of dropped datagrams from LACs and of dropped packets from
+    /// the core.
     pub(super) fn clear_backlog(&mut self, receive: &mut ReceiveBatch, keep: Keep) -> (u64, u64) {
         self.flush();
         let dropped = |worker: &Self| worker.shard.counters.totals().dropped(DropReason::Backlog);
@@ -135,13 +140,15 @@ impl Worker {
     }
 }
 
-/// Reads a TUN queue until it is empty or [`BACKLOG_LIMIT`] packets are gone, and returns their number. `room` holds the largest packet; a large one counts as those for which it stands.
+/// Discards packets until the TUN queue is empty or [`BACKLOG_LIMIT`] is reached. Returns their number,
+/// counting each segment of a GSO packet. `room` must be large enough for any packet.
 fn empty_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
     let mut gone = 0;
     for _ in 0..BACKLOG_LIMIT {
         let split = match tun.read(room) {
             Ok((header, length)) => Split::new(&header, &room[VNET_HEADER..VNET_HEADER + length]).ok(),
-            // One of a kind that nobody asked for: it is gone, others wait behind it.
+            // A packet with an unsupported GSO type. The read has consumed it, so continue with the next
+            // packet.
             Err(Errno::EINVAL) => None,
             Err(_) => break,
         };
@@ -172,7 +179,8 @@ pub(super) mod tests {
     use crate::io::tun::Offload;
     use crate::io::{Pulses, SocketGroup, inbound};
 
-    /// A worker of one shard with two sockets and a pair of sockets in place of a TUN queue, whose other end is last.
+    /// Creates a single-shard worker with two L2TP sockets. A socket pair replaces the TUN queue, and its
+    /// other end is returned last.
     pub(in crate::io::packet_loop) fn worker() -> (Worker, Remote, OwnedFd) {
         let any = "127.0.0.1:0".parse().expect("an address");
         let mut sockets: Vec<ShardSocket> = Vec::new();
@@ -215,7 +223,7 @@ pub(super) mod tests {
         (Worker::new(shard), remote, core)
     }
 
-    /// Lets `count` datagrams wait in each socket, and as many packets and messages elsewhere.
+    /// Puts `count` items into each socket, the TUN queue and each mailbox channel.
     fn fill(worker: &Worker, remote: &Remote, core: &OwnedFd, count: usize) {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         let from = lac.local_addr().expect("it is bound");

@@ -1,7 +1,7 @@
-//! Passes datagrams to the shard of their tunnel when they arrive on another shard's socket. This happens because a GRO
-//! message with datagrams of many tunnels goes to one socket as a whole.
+//! Passes datagrams to the shard of their tunnel when they arrive on another shard's socket. This happens
+//! because a GRO message with datagrams of many tunnels goes to one socket as a whole.
 //!
-//! The datagrams are passed in messages like those in which they arrived, many of equal size, so they share one
+//! Like a GRO message, each message to another shard holds many datagrams of equal size. They share one
 //! allocation and at most one wake-up.
 
 use std::net::SocketAddr;
@@ -13,24 +13,25 @@ use crate::io::MAX_DATAGRAM;
 use crate::io::batch::{BATCH, Segments};
 use crate::io::mailbox::HandedOver;
 
-/// Octets that are handed over in one message at most: what one message ever had, so that a full mailbox holds no more.
+/// Maximum bytes in one message to another shard. This is the size of the largest datagram, so batching does
+/// not increase the memory that a full mailbox uses.
 const LONGEST: usize = MAX_DATAGRAM;
 
-/// Where a message came from and went to.
+/// The addresses and other metadata of a received UDP message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
-    /// Octets of each datagram but the last.
+    /// Size in bytes of each datagram except the last.
     pub(super) segment: usize,
     /// TOS or Traffic Class of the IP header.
     pub(super) tos: u8,
-    /// The IPsec SA or interface through which it came.
+    /// The IPsec SA or interface through which the message arrived.
     pub(super) via: Via,
 }
 
 impl Worker {
-    /// Keeps a datagram of the message that is being handled for another shard, until [`Self::hand_over`].
+    /// Buffers a datagram of the current message for another shard, until [`Self::hand_over`] is called.
     pub(super) fn keep_for(&mut self, shard: usize, origin: Origin, datagram: &[u8]) {
         if self.leaving[shard].len() + datagram.len() > LONGEST {
             self.hand_over_to(shard, origin);
@@ -42,7 +43,7 @@ impl Worker {
         leaving.extend_from_slice(datagram);
     }
 
-    /// Gives the other shards what has been kept for them of a message.
+    /// Sends the buffered datagrams of the current message to their shards.
     pub(super) fn hand_over(&mut self, origin: Origin) {
         for shard in 0..self.leaving.len() {
             if !self.leaving[shard].is_empty() {

@@ -6,14 +6,14 @@ use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::ip::View;
 use crate::dataplane::{DropReason, gateway, icmp, lcp_echo};
 
-/// LCP Echo-Requests that a shard answers in one second at most; more are dropped and counted as `echo_rate`. 200,000 subscribers
-/// that ask every ten seconds stay below it.
+/// Maximum LCP Echo-Requests that a shard answers per second. The excess is dropped and counted as
+/// `echo_rate`. The limit allows for 200,000 subscribers with an echo interval of ten seconds.
 const LCP_ECHOES_PER_SECOND: u32 = 20_000;
 /// Address, Control and Protocol in front of an LCP packet (RFC 1662 §3.1).
 const LCP_FRAME: [u8; 4] = [0xff, 0x03, 0xc0, 0x21];
 
 impl Worker {
-    /// Answers an LCP Echo-Request. The session has no numbers.
+    /// Answers an LCP Echo-Request of an unsequenced session.
     pub(super) fn answer_lcp_echo(&mut self, session: u32, request: &[u8]) {
         if !self.lcp_echoes.take(self.now, LCP_ECHOES_PER_SECOND) {
             return self.shard.counters.count_drop(DropReason::EchoRate);
@@ -64,8 +64,11 @@ impl Worker {
         }
     }
 
-    /// Sends the packet of `length` octets in the free slot to the session whose packet it answers. It may go to an address that is
-    /// not the session's, or the link's alone: another node that numbers the session's packets could not tell whose that is.
+    /// Sends a locally generated reply, which is the `length` bytes in the free slot, to the session that
+    /// triggered it.
+    ///
+    /// The destination may be link-local or not belong to the session. If the session is anchored on another
+    /// node, such a reply is dropped, because that node could not find the session from the address.
     pub(super) fn say(&mut self, session: u32, length: usize) {
         let view = View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");
         if self.tapping.is_on() {

@@ -1,4 +1,4 @@
-//! A shard's output towards the LACs: control plane messages, and packets for subscribers.
+//! Sends a shard's output to the LACs: control plane messages, and packets for subscribers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,16 +19,16 @@ use crate::io::mailbox::{OUTGOING_CAPACITY, Outgoing};
 use crate::io::socket::ShardSocket;
 use crate::io::{MAX_DATAGRAM, clock};
 
-/// Messages of the control side that are sent in one round.
+/// Maximum control plane messages to send per loop iteration.
 const OUTGOING_PER_ROUND: usize = 4 * BATCH;
-/// TOS or Traffic Class CS6, network control (RFC 4594 §3.1), of all that keeps tunnels and links alive: a congested backhaul drops the
-/// rest first.
+/// TOS or Traffic Class of the messages that keep tunnels and PPP links up: CS6, network control
+/// (RFC 4594 §3.1). A congested backhaul drops other traffic first.
 pub(super) const CONTROL_TOS: u8 = 48 << 2;
-/// Of all data messages of a sequenced or encrypted session, whatever they carry (RFC 2983 §4.1): packets with different
-/// DSCPs overtake one another, and the receiver drops what comes late.
+/// TOS of all data messages of a sequenced or encrypted session, regardless of the inner DSCP
+/// (RFC 2983 §4.1). Packets with different DSCPs can be reordered, and the receiver drops late packets.
 pub(super) const NUMBERED_TOS: u8 = 0;
-/// Of all datagrams inside IPsec, including control messages. They share an SA, whose receiver drops an overtaken packet as
-/// a replay (RFC 4301 §4.1).
+/// TOS of all datagrams inside IPsec, including control messages. They share an SA, and the receiver would
+/// drop a reordered packet as a replay (RFC 4301 §4.1).
 const IPSEC_TOS: u8 = 0;
 
 impl Worker {
@@ -37,7 +37,8 @@ impl Worker {
             let Ok(message) = self.shard.mailbox.outgoing.try_recv() else {
                 break;
             };
-            // The message's tunnel may be new, and its entry says whether the message needs IPsec.
+            // The message's tunnel may be new, and its table entry determines whether the message needs
+            // IPsec.
             self.take_updates();
             let result = match message {
                 Outgoing::Control {
@@ -56,24 +57,25 @@ impl Worker {
                 self.shard.counters.count_drop(reason);
             }
         }
-        // At once: a frame's deadline was looked at just now.
+        // Flush immediately, because the deadlines of the PPP frames have just been checked.
         self.flush();
     }
 
-    /// Sends what was given before the end.
+    /// Sends the control plane messages that are still queued at shutdown.
     pub(super) fn send_last(&mut self) {
         for _ in 0..OUTGOING_CAPACITY.div_ceil(OUTGOING_PER_ROUND) {
             self.send_outgoing();
         }
     }
 
-    /// Where a data message of a tunnel goes.
+    /// Returns the socket and addresses for a data message of `tunnel`.
     pub(super) fn destination_of(&self, tunnel: &Tunnel, tos: u8) -> Result<Destination, DropReason> {
         let egress = self.table.ipsec().egress(tunnel, Payload::Data);
         destination(&self.shard.sockets, tunnel.local, egress, tos)
     }
 
-    /// The peer and the IPsec channel for a message of the control plane, whose tunnel may not be in the table.
+    /// Returns the peer and the IPsec channel for a control plane message, whose tunnel may not be in the
+    /// table.
     fn egress(
         &self,
         tunnel: Option<TunnelId>,
@@ -84,7 +86,8 @@ impl Worker {
             Some(tunnel) if tunnel.protection == Protection::Plain => Some((peer, Via::Plain)),
             Some(tunnel) => {
                 let (to, via) = self.table.ipsec().egress(tunnel, payload)?;
-                // An LNS that we dial may have answered from another port, which the table does not have yet.
+                // The remote LNS of an outbound tunnel may have replied from another port, which is not in
+                // the table yet.
                 Some((if matches!(via, Via::Sa(_)) { to } else { peer }, via))
             }
             // The tunnel has just been removed, and may have needed IPsec.
@@ -165,14 +168,15 @@ impl Worker {
         }
     }
 
-    /// Sends the packet in the free slot to a session, when the session's rate lets it.
+    /// Sends the packet in the free slot to a session from this thread, as soon as the session's rate limit
+    /// allows.
     pub(super) fn deliver_here(&mut self, session: u32, view: View) {
         if self.shape(session, &view) {
             self.send_judged(session, view);
         }
     }
 
-    /// Sends the packet in the free slot to a session, whole, in fragments or not at all.
+    /// Checks the packet in the free slot against the session's MTU, and then sends, fragments or drops it.
     pub(super) fn send_judged(&mut self, session: u32, view: View) {
         let packet = &mut self.send.slot()[HEADROOM..HEADROOM + view.length];
         match downlink::judge(self.table.session(session), &self.shard.policy, packet, view) {
@@ -186,7 +190,8 @@ impl Worker {
         }
     }
 
-    /// Encapsulates the packet of `length` octets at `at` in the free slot; see [`downlink::encapsulate`].
+    /// Encapsulates the packet of `length` bytes at offset `at` in the free slot, and adds it to the send
+    /// batch. See [`downlink::encapsulate`].
     pub(super) fn depart(&mut self, index: u32, at: usize, length: usize, tos: u8) {
         let session = self.table.session(index);
         if !self.table.is_active(session) {
@@ -253,7 +258,7 @@ impl Worker {
         }
     }
 
-    /// A buffer for the next datagram, made free if need be.
+    /// Returns the buffer for the next datagram. Flushes the send batch first if it is full.
     pub(super) fn free_slot(&mut self) -> &mut [u8] {
         if self.send.is_full() {
             self.flush();
@@ -277,8 +282,9 @@ impl Worker {
     }
 }
 
-/// By which socket and from which address a datagram to `peer` leaves: from where the peer sends to (RFC 2661 §8.1), or
-/// if that is not known, or no longer listened at, from the first socket of its family and transport.
+/// Selects the socket and source address for a datagram. Uses the local address that the peer sends to
+/// (RFC 2661 §8.1). If that address is unknown or has no socket any more, uses the first socket with the
+/// peer's address family and transport.
 fn destination(
     sockets: &[ShardSocket],
     local: Option<SocketAddr>,
@@ -343,7 +349,8 @@ pub(super) mod tests {
         worker.members = Some(Members::new((cluster.clone(), sockets), &worker.shard.policy));
     }
 
-    /// A worker with a sequenced session that another node numbers, and an unsequenced one; and their indexes.
+    /// Creates a worker with a sequenced session that is anchored on another node, and an unsequenced
+    /// session. Also returns their indexes.
     pub(in crate::io::packet_loop) fn worker_with_sessions() -> (Worker, [u32; 2]) {
         let (mut worker, _, _) = worker();
         join(&mut worker, &Looped::new());
@@ -395,7 +402,8 @@ pub(super) mod tests {
         );
     }
 
-    /// A LAC that looks at what arrives as we do: TOS and the first octet of the L2TP header.
+    /// Receives `count` datagrams on the LAC's socket. Returns the TOS and the first L2TP header byte of
+    /// each.
     fn arrivals(lac: &ShardSocket, count: usize) -> Vec<(u8, u8)> {
         let (mut batch, mut seen) = (ReceiveBatch::new(), Vec::new());
         while seen.len() < count {
@@ -409,7 +417,8 @@ pub(super) mod tests {
         seen
     }
 
-    /// A congested backhaul drops the rest first; numbers must not overtake one another.
+    /// CS6 protects control traffic on a congested backhaul. A single TOS prevents reordering of sequenced
+    /// messages.
     #[test]
     fn what_keeps_links_alive_leaves_as_network_control_and_numbered_messages_all_alike() {
         let (mut worker, core) = worker_with_offload();
@@ -450,7 +459,8 @@ pub(super) mod tests {
             worker.read_tun();
         }
         worker.flush();
-        // The last is of a session without numbers: its DSCP is seen outside, its ECN is not.
+        // The last packet belongs to an unsequenced session. Its DSCP is copied to the outer header, but its
+        // ECN bits are not.
         assert_eq!(arrivals(&lac, 4), [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]);
     }
 
@@ -477,7 +487,8 @@ pub(super) mod tests {
         assert_eq!((totals.sent, totals.dropped(DropReason::NoIpsec)), (0, 2));
     }
 
-    /// Lets one packet of each kind come in: from another node, from the core, and data and an echo from the LAC.
+    /// Injects four packets: one from another node, one from the core, and a data packet and an LCP echo from
+    /// the LAC.
     fn one_of_each(worker: &mut Worker, remote: &Remote, core: &OwnedFd) {
         let packet = |from, to| {
             let mut packet = Vec::new();
@@ -513,8 +524,8 @@ pub(super) mod tests {
         worker
             .table
             .apply(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
-        // Milliseconds since boot until which this node may forward, and what has been forwarded and dropped by then: up, down,
-        // echoes, drops.
+        // Each case has the forwarding deadline in milliseconds since boot, and the expected running totals:
+        // upstream, downstream, echoes, drops.
         for (until_ms, expected) in [
             (u64::MAX, (1, 2, 1, 0)),
             (1, (1, 2, 1, 4)),

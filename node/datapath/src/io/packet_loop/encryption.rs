@@ -1,7 +1,9 @@
-//! Sends the packets of MPPE sessions, and asks their actors for keys ([`crate::dataplane::mppe`]).
+//! Encrypts and sends the packets of MPPE sessions, and requests keys from their actors
+//! ([`crate::dataplane::mppe`]).
 //!
-//! A packet for which no key is reserved waits in the shaper's queue. Dropping it would leave the block that it has asked
-//! for unused, and the unused blocks of several owners would add up to a jump that the subscriber cannot follow.
+//! A packet for which no key is reserved waits in the shaper's queue. Dropping it would leave the requested
+//! block of keys unused. The unused blocks of successive owners would then add up to a gap that the
+//! subscriber cannot skip.
 
 use std::time::Duration;
 
@@ -18,14 +20,16 @@ use crate::io::inbound::Inbound;
 /// Packets that have waited this long for a key are dropped.
 const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The shortest time between two checks for a key. The checks become rarer, for the case that the cluster has no quorum.
+/// Minimum interval between two checks for a key. The interval grows with the waiting time, because the
+/// cluster may have no quorum.
 const KEY_CHECK_MIN: Duration = Duration::from_micros(200);
 
-/// How long after the end of the ownership lease this node still uses its keys, which bridges an election. Later, a successor
-/// may be more than 2,048 keys ahead, and the subscriber would take a packet from here for a jump forward and go deaf.
+/// How long this node still uses its keys after the ownership lease has ended, to bridge a leader election.
+/// After that, the new owner may be more than 2,048 keys ahead. The subscriber would then interpret a packet
+/// from this node as a jump forward, and could no longer decrypt.
 const LEASE_GRACE: Duration = Duration::from_millis(500);
 
-/// What happens to the queued packets of a session.
+/// Whether the queued packets of an MPPE session can be sent, must wait for a key, or must be dropped.
 pub(super) enum KeyWait {
     Ready,
     For(Duration),
@@ -33,7 +37,7 @@ pub(super) enum KeyWait {
 }
 
 impl Worker {
-    /// Until when this node may send encrypted packets.
+    /// Returns the time until which this node may send encrypted packets.
     fn keys_until(&self) -> Duration {
         self.lease.saturating_add(LEASE_GRACE)
     }
@@ -68,7 +72,8 @@ impl Worker {
         };
         self.count_drops_of(index, DropReason::NoKey, dropped);
         if dropped > 0 {
-            // A packet that is too long for the queue must still cause a request, or none of its size would ever pass.
+            // Request keys even if the packet is too long for the queue. Otherwise no packet of that size
+            // could ever be sent.
             self.wait_for_key(index);
         }
         true
@@ -102,7 +107,8 @@ impl Worker {
         self.request_checkpoint(index);
     }
 
-    /// The key comes last, because the subscriber has to skip every key that is used for a packet that is not sent.
+    /// Takes the key after all other checks, because the subscriber has to skip every key that is wasted on
+    /// an unsent packet.
     fn try_depart_encrypted(&mut self, index: u32, length: usize) -> Result<(), DropReason> {
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session);
@@ -123,10 +129,11 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends an IP packet of the control plane like one from the core, if its session is encrypted. Returns whether it is.
+    /// If the session uses MPPE, sends an IP packet from the control plane through the downstream path and
+    /// returns true.
     ///
     /// # Errors
-    /// The session is gone, so it is not known whether the packet may leave in clear text.
+    /// The session is not in the table, so it is unknown whether the packet may be sent in clear text.
     pub(super) fn send_if_encrypted(&mut self, route: &PppRoute, packet: &[u8]) -> Result<bool, DropReason> {
         let index = self.table.find_session(route.tunnel.get(), route.session.get());
         let index = index.ok_or(DropReason::UnknownSession)?;
@@ -139,8 +146,8 @@ impl Worker {
         Ok(true)
     }
 
-    /// Tells the session's actor if more keys are needed or the receive position should be stored. A lost request is
-    /// repeated.
+    /// Notifies the session's actor if more keys are needed or the receive position should be stored. A lost
+    /// request is repeated.
     pub(super) fn request_checkpoint(&mut self, index: u32) {
         let request = self
             .table

@@ -16,16 +16,17 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 use crate::io::allowance::Allowance;
 use crate::io::own_address::{self, Accepted};
 
-/// Errors of one kind that a shard sends in one second at most; more are counted as `shard_icmp_errors_withheld_total`. Each kind has its
-/// own: somebody scans the pool at any time, and must not use up what connections with large packets depend on.
+/// Maximum ICMP errors of one kind that a shard sends per second. The excess is counted as
+/// `shard_icmp_errors_withheld_total`. Each kind has its own limit, so that the constant scans of the pool
+/// cannot suppress path MTU discovery.
 const PER_SECOND: u32 = 1000;
 
-/// Writes the errors of one shard.
+/// A shard's source addresses, rate limits and buffer for ICMP errors.
 pub(super) struct Errors {
     accepted: Accepted,
-    /// The node's own address in all sessions, and that of the TUN device.
+    /// The node's IPv4 address in all sessions, which is also the TUN device's address.
     own: Ipv4Addr,
-    /// The same of IPv6, as the kernel has it, and in which second it was asked.
+    /// Cache of the IPv6 source address that the kernel selected, with the second of the lookup.
     own6: Option<(u64, Option<IpAddr>)>,
     too_big: Allowance,
     unreachable: Allowance,
@@ -46,8 +47,8 @@ impl Errors {
         }
     }
 
-    /// The address from which subscribers hear of us. For IPv6 it reaches beyond the link, as the packet may come from a host behind the
-    /// subscriber's router.
+    /// Returns the source address for ICMP errors to a subscriber. The IPv6 address is never link-local,
+    /// because the recipient may be a host behind the CPE.
     pub(super) fn own_in_session(&mut self, now: Duration, to: IpAddr) -> Option<IpAddr> {
         if to.is_ipv4() {
             return Some(self.own.into());
@@ -62,7 +63,8 @@ impl Errors {
 }
 
 impl Worker {
-    /// Tells the sender of the packet in the free slot what fits (S-101).
+    /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in the free slot
+    /// (S-101).
     pub(super) fn tell_too_big(&mut self, view: View, mtu: u16) {
         let error = Error::TooBig(mtu);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
@@ -77,8 +79,8 @@ impl Worker {
         self.write_error(length);
     }
 
-    /// Tells the sender of the packet of `length` octets that was just read from the TUN that nobody has its destination. Only a node that
-    /// follows its cluster knows that.
+    /// Sends ICMP Unreachable for the packet of `length` bytes that was just read from the TUN device. Does
+    /// nothing unless this node is in sync with its cluster, because the address might be assigned after all.
     pub(super) fn tell_unreachable(&mut self, length: usize) {
         if self.now.as_millis() as u64 >= self.shard.knows_until_ms.load(Relaxed) {
             return;
@@ -96,7 +98,7 @@ impl Worker {
         self.write_error(length);
     }
 
-    /// Whether the kernel takes it is its own affair: an error is no promise.
+    /// Writes the error to the TUN device. ICMP errors are best effort, so a failed write is not retried.
     fn write_error(&self, length: Option<usize>) {
         if let Some(length) = length
             && self.write_tun(&self.errors.out[..length])
@@ -105,8 +107,8 @@ impl Worker {
         }
     }
 
-    /// Tells a subscriber that `packet` came from an address that is not his (S-99): a host that goes on with yesterday's prefix takes
-    /// another then.
+    /// Sends an ICMP error to a subscriber whose `packet` has a source address that is not assigned to the
+    /// session (S-99). A host that still uses an old prefix then selects another address.
     pub(super) fn tell_foreign_source(&mut self, session: u32, packet: &[u8]) {
         let error = Error::ForeignSource;
         let view = View::parse(packet).ok();
@@ -140,7 +142,8 @@ mod tests {
     use crate::io::packet_loop::from_core::tests::{large, worker_with_offload};
     use crate::samples::entries::{session, tunnel};
 
-    /// Lets a packet for 10.0.0.`last` come from the core and returns the ICMP type and code that are said back, and from where.
+    /// Injects a packet from the core to 10.0.0.`last`. Returns the type, code and source address of the ICMP
+    /// reply.
     fn call(worker: &mut Worker, core: &OwnedFd, last: u8) -> Option<(u8, u8, IpAddr)> {
         let (_, packet) = large(last);
         let octets = [&VnetHeader::default().encode()[..], &packet].concat();
@@ -198,7 +201,7 @@ mod tests {
         );
     }
 
-    /// A host behind the subscriber goes on with yesterday's prefix; the router itself asks whether its gateway is there.
+    /// A host behind the CPE still uses an old prefix, and the CPE pings its gateway.
     #[test]
     fn a_subscriber_hears_in_his_session_what_concerns_him() {
         let (mut worker, _core) = worker_with_offload();

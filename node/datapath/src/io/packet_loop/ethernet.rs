@@ -28,32 +28,33 @@ pub(super) struct Ethernet {
     trunks: Arc<Vec<Trunk>>,
     queues: Vec<Queue>,
     reader: Option<Box<Reader>>,
-    /// How many of the detaches (`Trunks::detaches`) this thread has taken.
+    /// Number of detach events (`Trunks::detaches`) that this thread has applied.
     detaches: u64,
     /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
     fragmenting: Vec<(usize, u16)>,
     pub(super) announcements: Announcements,
 }
 
-/// The state for one trunk.
+/// A packet thread's state for one trunk.
 struct Queue {
     writer: Writer,
-    /// The frames in the socket have all arrived after so many attachments (`Circuits::attached`). A frame from before its
-    /// pseudowire's attachment may have been forwarded by the former owner.
+    /// The attachment count (`Circuits::attached`) when the socket was last drained. A frame that arrived
+    /// before its pseudowire was attached may already have been forwarded by the former owner.
     fresh_for: u64,
     /// The socket's drop counter; `None` before the first frame.
     dropped: Option<u32>,
 }
 
 impl Ethernet {
-    /// After a stall, no frame in the sockets is forwarded.
+    /// Marks all frames in the trunk sockets as stale after a stall, so that they are not forwarded.
     pub(super) fn distrust_backlog(&mut self) {
         self.queues.iter_mut().for_each(|queue| queue.fresh_for = 0);
     }
 }
 
 impl Worker {
-    /// Takes over a change of the trunks. Their descriptors follow the first `fixed` ones of the poller.
+    /// Applies a change to the set of trunks. Their descriptors come after the first `fixed` entries of the
+    /// poller.
     pub(super) fn follow_trunks(&mut self, poller: &mut Poller, fixed: usize) {
         let Some(trunks) = self.shard.trunks.changed(&self.ethernet.trunks) else {
             return;
@@ -86,7 +87,7 @@ impl Worker {
         }
     }
 
-    /// The table is about to attach or detach a pseudowire.
+    /// Called just before the table attaches or detaches a pseudowire.
     pub(super) fn note_attached(&mut self, ids: SessionIds, is_attached: bool) {
         if !is_attached {
             self.ethernet.detaches += 1;
@@ -105,7 +106,7 @@ impl Worker {
         }
     }
 
-    /// A frame from the peer of the session at this index.
+    /// Handles an Ethernet frame from the peer of the session at this index.
     pub(super) fn take_frame(&mut self, index: u32, frame: &[u8]) {
         if !self.table.is_anchor(self.table.session(index)) {
             return self.pass_frame(index, frame);
@@ -115,7 +116,8 @@ impl Worker {
         }
     }
 
-    /// The trunk that this node may use now for the pseudowire of a session. Its writer has room for a frame.
+    /// Returns the trunk for a session's pseudowire, if this node may use it now. Ensures that the trunk's
+    /// writer has space for a frame.
     pub(super) fn usable_trunk(&mut self, ids: SessionIds) -> Option<usize> {
         let circuit = self
             .table
@@ -133,7 +135,7 @@ impl Worker {
         Some(trunk)
     }
 
-    /// Queues the frame that `write` puts into a buffer, and whose length it returns.
+    /// Queues a frame on a trunk. `write` fills the buffer and returns the frame's length.
     pub(super) fn queue_frame(&mut self, trunk: usize, write: impl FnOnce(&mut [u8]) -> usize) {
         let writer = &mut self.ethernet.queues[trunk].writer;
         let length = write(writer.slot());
@@ -183,7 +185,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns whether more frames may wait.
+    /// Handles one batch of frames from a trunk. Returns whether more frames may be queued.
     fn read_trunk(&mut self, trunk: usize) -> bool {
         let Some(mut reader) = self.ethernet.reader.take() else {
             return false;
@@ -214,7 +216,8 @@ impl Worker {
         {
             self.shard.counters.count_drop(DropReason::TrunkOffload);
         }
-        // A short batch can also have ended at a frame that the kernel cannot describe.
+        // A short batch does not mean that the socket is empty: it also ends at a frame whose offload type
+        // the kernel cannot describe.
         !matches!(received, Ok(0))
     }
 
@@ -224,7 +227,8 @@ impl Worker {
             self.ethernet.queues[trunk].fresh_for,
             &self.ethernet.trunks[trunk],
         );
-        // Most frames on a trunk are for other nodes or other VLANs, and ignoring them is no drop.
+        // Most frames on a trunk are for other nodes or other VLANs, so ignored frames are not counted as
+        // drops.
         let Some(ids) = circuits.on_trunk(&trunk.name, tag) else {
             return;
         };
@@ -265,7 +269,7 @@ impl Worker {
         let head = wire.send.header_len(wire.transport);
         let tunnel = self.table.tunnel_of(self.table.session(index));
         let (mut destination, path_mtu) = (self.destination_of(tunnel, 0)?, tunnel.shared.path_mtu());
-        // IPv4 routers fragment further by themselves.
+        // IPv4 needs no fragment size, because routers fragment further where necessary.
         self.begin_fragmenting(
             destination.socket,
             if tunnel.peer.is_ipv6() {
@@ -321,7 +325,8 @@ impl Worker {
         drawn.ns.ok_or(DropReason::SequenceExhausted)
     }
 
-    /// Ethernet has no way to make a sender use smaller frames, so they leave in IP fragments (V-45). PPP never does.
+    /// Enables outer IP fragmentation on a socket (V-45), because Ethernet cannot make a sender use smaller
+    /// frames. PPP sessions never use outer fragmentation.
     fn begin_fragmenting(&mut self, socket: usize, size: u16) {
         match self
             .ethernet
@@ -339,7 +344,7 @@ impl Worker {
 
     fn end_fragmenting(&mut self) {
         self.flush();
-        // These must not be judged as PPP.
+        // Discard oversized datagrams here, because the path MTU handling would parse them as PPP.
         let too_big = self.send.take_too_big().len();
         self.shard
             .counters

@@ -7,12 +7,14 @@ use crate::dataplane::downlink::HEADROOM;
 use crate::dataplane::filter::{Direction, MAX_ANSWER};
 use crate::dataplane::ip::View;
 
-/// Denied packets that a shard answers in one second at most; more are counted as `filter_answer_rate` instead of `filter`. A page
-/// takes three answers: 3,000 a second are sent to the portal.
+/// Maximum denied packets that a shard answers per second. The excess is counted as `filter_answer_rate`
+/// instead of `filter`. An HTTP redirect takes three replies, so about 3,000 requests per second can be
+/// redirected to the portal.
 const ANSWERS_PER_SECOND: u32 = 10_000;
 
 impl Worker {
-    /// Whether the packet of a subscriber may leave. If not it is counted, and answered.
+    /// Returns whether the session's filters permit an upstream packet. A denied packet is counted and
+    /// answered.
     pub(super) fn lets_leave(&mut self, session: u32, packet: &[u8]) -> bool {
         let Some(filters) = self.table.filters(session) else {
             return true;
@@ -53,7 +55,8 @@ mod tests {
 
     const SUBSCRIBER: [u8; 4] = [10, 0, 0, 1];
 
-    /// A worker whose session 11 may send UDP to 192.0.2.53, its LAC and the other end of its TUN.
+    /// Creates a worker whose session 11 may only send UDP to 192.0.2.53. Also returns the LAC's socket and
+    /// the other end of the TUN queue.
     fn garden() -> (Worker, UdpSocket, std::os::fd::OwnedFd) {
         let (mut worker, core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
@@ -123,7 +126,7 @@ mod tests {
         worker.flush();
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::Filter), 7);
         assert_eq!(received(&lac), None);
-        // Without filters it goes through, and with a number that nobody knows nothing does.
+        // The packet is forwarded if the session has no filters, and dropped if the filter set ID is unknown.
         for (filters, passed) in [(crate::dataplane::table::NO_FILTERS, 7), (9, 7)] {
             let mut entry = session(4, 11, SUBSCRIBER);
             entry.filters = filters;

@@ -1,8 +1,9 @@
-//! Downstream input: the packets that the kernel routes to the TUN interface, and those from the fast path's ring.
+//! Handles downstream input: the packets that the kernel routes to the TUN interface, and those from the fast
+//! path's ring.
 //!
-//! An ordinary packet, and each segment of a large one, is sent from where it was read ([`crate::io::batch`]). A packet
-//! that needs a sequence number or encryption, exceeds the session's MTU or goes to another node is first moved to a slot and then
-//! handled individually.
+//! Ordinary packets and the segments of GSO packets are sent directly from the read buffer
+//! ([`crate::io::batch`]). A packet that needs a sequence number or encryption, exceeds the session's MTU or
+//! goes to another node is first moved to a slot and then handled individually.
 
 use nix::errno::Errno;
 
@@ -18,15 +19,16 @@ use crate::io::batch::BATCH;
 
 const LOG_TARGET: &str = "holdfast::io::shard::from_core";
 
-/// Packets that are read from the TUN in one round, large ones too.
+/// Maximum reads from the TUN device per loop iteration. A GSO packet is one read.
 const READS_PER_ROUND: usize = 2 * BATCH;
-/// Octets after which no more are read in one round: some 200 us of work, less than a socket's queue holds of datagrams.
+/// Reading stops for the iteration after this many bytes. This is about 200 us of work, and less than a
+/// socket buffer holds.
 const OCTETS_PER_ROUND: usize = 256 * 1024;
 
-/// Packets that are taken from the ring in one round.
+/// Maximum packets to take from the ring per loop iteration.
 const RING_PACKETS_PER_ROUND: usize = 4 * BATCH;
 
-// A packet is read behind the kernel's header and sent behind ours: both begin at the same place.
+// The L2TP and PPP headers overwrite the virtio-net header in place, so both must have the same length.
 const _: () = assert!(VNET_HEADER == DATA_LEAD);
 
 impl Worker {
@@ -73,7 +75,7 @@ impl Worker {
         self.fast_ring = Some(ring);
     }
 
-    /// Takes what was just read.
+    /// Routes, filters and forwards the packet that was just read.
     fn take_packet(&mut self, header: &VnetHeader, length: usize) {
         let packet = &mut self.send.read_room()[VNET_HEADER..VNET_HEADER + length];
         let split = match header.kind {
@@ -128,7 +130,8 @@ impl Worker {
             && !downlink::lacks_ipsec(&self.table, session)
     }
 
-    /// Whether the headers of a session fit in front of a packet where it was read. An L2TPv3 cookie can be too long.
+    /// Returns whether the session's headers fit in front of a packet in the read buffer. An L2TPv3 cookie
+    /// can be too long.
     fn fits_in_place(&self, session: u32) -> bool {
         self.table.encapsulation(self.table.session(session)).lead(false) <= DATA_LEAD
     }
@@ -151,7 +154,8 @@ impl Worker {
         }
     }
 
-    /// All packets of a large one have one destination, one session and, but for the last, one size: they are judged once.
+    /// Forwards a GSO packet. It is checked only once, because all segments have the same session and, except
+    /// for the last, the same size.
     fn take_large(&mut self, split: &Split, session: u32, view: View) {
         let at = self.send.hold(view.length);
         if self.leaves_as_it_is(session, split.largest())
@@ -215,7 +219,8 @@ pub(super) mod tests {
     use crate::io::tun::{Offload, TunQueue};
     use crate::samples::entries::{session, tunnel};
 
-    /// A worker with an open and a closed session, to whose TUN queue packets are written at the other end.
+    /// Creates a worker with an open and a closed session. Packets written to the returned descriptor arrive
+    /// on its TUN queue.
     pub(in crate::io::packet_loop) fn worker_with_offload() -> (Worker, OwnedFd) {
         let (mut worker, _, _) = worker();
         let (tun, core) = socketpair(
@@ -240,7 +245,7 @@ pub(super) mod tests {
         (worker, core)
     }
 
-    /// Seven datagrams of UDP in one packet to 10.0.0.`last`.
+    /// Builds a UDP GSO packet with seven segments for 10.0.0.`last`.
     pub(in crate::io::packet_loop) fn large(last: u8) -> (VnetHeader, Vec<u8>) {
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, last], 64)
@@ -283,7 +288,7 @@ pub(super) mod tests {
         let isolated = read(&mut worker, header, &packet);
         assert_eq!(isolated.dropped(DropReason::Isolated), 7);
 
-        // What makes no sense counts as one.
+        // A malformed GSO packet is counted as one drop.
         worker.forwards = true;
         let no_size = VnetHeader { segment: 0, ..header };
         read(&mut worker, no_size, &packet);
@@ -302,7 +307,7 @@ pub(super) mod tests {
         jumbo[2..4].copy_from_slice(&20_000u16.to_be_bytes());
         read(&mut worker, too_large, &jumbo);
         let mut unknown = header.encode();
-        unknown[1] = 3; // fragments of UDP, which nobody asks for
+        unknown[1] = 3; // UDP fragmentation offload, which is never enabled
         nix::unistd::write(&core, &[&unknown[..], &packet].concat()).expect("there is room");
         worker.read_tun();
         let totals = worker.shard.counters.totals();
@@ -342,7 +347,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Bursts have one TOS; numbers must not overtake one another for it.
+    /// Each GSO burst has a single TOS. Grouping packets into bursts must not reorder sequenced packets.
     #[test]
     fn numbered_packets_of_different_tos_leave_in_their_order() {
         let (mut worker, core) = worker_with_offload();
@@ -374,7 +379,8 @@ pub(super) mod tests {
         }
     }
 
-    /// Two shards with a numbered session, whose tunnel is the first one's; their TUN queues' other ends and its LAC.
+    /// Creates two shards with a sequenced session whose tunnel belongs to the first. Also returns the other
+    /// ends of their TUN queues and the LAC's socket.
     fn two_shards() -> ([Worker; 2], [OwnedFd; 2], UdpSocket) {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_read_timeout(Some(Duration::from_secs(5)))
@@ -409,7 +415,7 @@ pub(super) mod tests {
                 nix::unistd::write(core, &octets).expect("there is room");
             }
         }
-        // The first holds its batch when the second, which sends at once, has read its packets.
+        // The first shard has not flushed its batch yet when the second shard reads its packets and flushes.
         first.read_tun();
         second.read_tun();
         second.flush();

@@ -21,8 +21,8 @@ use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::io::shard::ingress";
 
-/// PPP frames of unknown sessions that a shard shows to the control side in one second at most; more are dropped and counted as
-/// `unknown_session`.
+/// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
+/// dropped and counted as `unknown_session`.
 const EARLY_PER_SECOND: u32 = 500;
 
 impl Worker {
@@ -62,7 +62,7 @@ impl Worker {
                     .count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
                 continue;
             }
-            // The port 0 stands for IP protocol 115, so no UDP datagram may have it.
+            // Port 0 represents IP protocol 115, so a UDP datagram from port 0 is invalid.
             if header::transport(&message.from) != header::transport(&listen) {
                 self.shard
                     .counters
@@ -88,8 +88,8 @@ impl Worker {
         count
     }
 
-    /// Judges each datagram of a message, which is in `octets`, by itself. Packets for the TUN wait for others of their flow
-    /// until [`Self::write_coalesced`].
+    /// Classifies and dispatches each datagram of the GRO message in `octets`. Packets for the TUN device are
+    /// coalesced by flow until [`Self::write_coalesced`] is called.
     pub(super) fn handle_message(&mut self, origin: Origin, datagrams: Segments, octets: &mut [u8]) {
         for place in datagrams {
             let start = place.start;
@@ -123,7 +123,7 @@ impl Worker {
         self.write_coalesced(octets);
     }
 
-    /// Writes what has been coalesced, whose packets are in `octets`, to the TUN.
+    /// Writes the coalesced packets, whose data is in `octets`, to the TUN device.
     pub(super) fn write_coalesced(&mut self, octets: &mut [u8]) {
         if self.coalescer.waiting() >= LEAST_WRITES && self.ring.is_some() {
             self.write_together(octets);
@@ -137,7 +137,7 @@ impl Worker {
         }
     }
 
-    /// As [`Self::write_coalesced`], many packets by one system call.
+    /// Writes the coalesced packets through io_uring, which takes many packets per system call.
     fn write_together(&mut self, octets: &mut [u8]) {
         let (Some(ring), Some(tun)) = (&mut self.ring, &self.shard.tun) else {
             return;
@@ -163,7 +163,8 @@ impl Worker {
         }
     }
 
-    /// Brings a datagram where it belongs, but for an IP packet for the TUN: that one's place is returned.
+    /// Classifies and dispatches one datagram. If it contains an IP packet for the TUN device, returns the
+    /// packet's range for the caller to write.
     fn sort(&mut self, origin: Origin, octets: &mut [u8]) -> Option<Range<usize>> {
         if octets.len() > MAX_DATAGRAM {
             self.shard.counters.count_drop(DropReason::Truncated);
@@ -208,7 +209,8 @@ impl Worker {
         None
     }
 
-    /// As [`Self::sort`], for a data message of this shard. `tos` is that of the outer header.
+    /// Dispatches a classified data message of this shard. Returns the range of an IP packet for the TUN
+    /// device, if there is one. `tos` is the outer header's TOS.
     #[inline]
     pub(super) fn dispatch(&mut self, judged: Uplink, tos: u8, octets: &mut [u8]) -> Option<Range<usize>> {
         if let Uplink::Packet { session, .. } | Uplink::Echo { session, .. } = judged
@@ -307,7 +309,8 @@ impl Worker {
         }
     }
 
-    /// See [`is_terminate_request`]. A lost copy costs only the exact terminate cause.
+    /// Copies a switched session's LCP Terminate-Request to the control plane (see [`is_terminate_request`]).
+    /// If the copy is lost, only the exact terminate cause is missing.
     fn tell_hang_up(&self, session: u32, frame: &[u8]) {
         if is_terminate_request(frame) {
             let entry = self.table.session(session);
@@ -319,7 +322,8 @@ impl Worker {
         }
     }
 
-    /// In a cluster the node that owns the tunnel may know the session. A node alone knows all.
+    /// Sends a PPP frame of an unknown session to the control plane, because the tunnel's owner may already
+    /// have the session. A standalone node has all sessions, so it drops the frame.
     fn tell_early(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
         let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_PER_SECOND);
         if !may_be_known {
@@ -335,7 +339,7 @@ impl Worker {
         }
     }
 
-    /// Gives a message to this shard's control side; false if it has too many.
+    /// Sends a message to this shard's control thread. Returns false if the channel is too full.
     pub(super) fn tell(&self, message: Inbound) -> bool {
         let control = &self.shard.inbound[self.shard.policy.shard];
         let (room, all) = (control.capacity(), control.max_capacity());
@@ -344,7 +348,8 @@ impl Worker {
             self.shard.counters.count_drop(DropReason::SetupFull);
             return false;
         }
-        // A subscriber that floods with frames leaves room for the messages of all tunnels.
+        // Reserve a quarter of the channel, so that one subscriber's flood of PPP frames cannot block L2TP
+        // control messages.
         let is_ppp = matches!(message, Inbound::Ppp { .. });
         let told = (!is_ppp || room > all / 4) && control.try_send(message).is_ok();
         if !told {
@@ -353,7 +358,8 @@ impl Worker {
         told
     }
 
-    /// False if there is no TUN or its queue in the kernel is full.
+    /// Writes one packet to the TUN device. Returns false if there is no device or the kernel's queue is
+    /// full.
     pub(super) fn write_tun(&self, packet: &[u8]) -> bool {
         self.shard
             .tun
@@ -362,7 +368,8 @@ impl Worker {
     }
 }
 
-/// Propagates the ECN field of the outer header to the inner packet. `false`: the packet must be dropped.
+/// Propagates the ECN field of the outer header to the inner packet. Returns false if the packet must be
+/// dropped.
 fn propagate_ecn(judged: &Uplink, tos: u8, datagram: &mut [u8]) -> bool {
     let is_marked = tos & ECN == ecn::CE;
     match judged {

@@ -24,15 +24,15 @@ use crate::samples::gso::segments;
 use crate::samples::large::Flow;
 use crate::samples::random::{Step, flow, in_order, packets, step};
 
-/// Datagrams that the kernel's GRO joins at most, in these tests.
+/// Maximum datagrams per simulated GRO message.
 const LONGEST_MESSAGE: usize = 8;
 
-/// What a subscriber sends besides TCP and UDP.
+/// Unusual upstream packets to mix in with plain TCP and UDP.
 #[derive(Clone, Copy, Debug)]
 enum Odd {
     Icmp4,
     Icmp6,
-    /// In the packet as it is.
+    /// Inserts IPv4 options into the original packet.
     IpOptions,
     ExtensionHeader,
     ForeignSource,
@@ -53,7 +53,7 @@ fn odd() -> impl Strategy<Value = Option<Odd>> {
     prop::option::weighted(0.15, prop::sample::select(all.to_vec()))
 }
 
-/// A data message of session 11 in tunnel 4 with the packet, or with what `odd` makes of it.
+/// Applies the anomaly to `packet`, and wraps the result in a data message for session 11 of tunnel 4.
 fn data(mut packet: Vec<u8>, odd: Option<Odd>) -> Vec<u8> {
     let is_v4 = packet[0] >> 4 == 4;
     let mut padding = 0;
@@ -87,7 +87,7 @@ fn data(mut packet: Vec<u8>, odd: Option<Odd>) -> Vec<u8> {
     [&header[..], &packet, &vec![0; padding]].concat()
 }
 
-/// Session 11 of the LAC at `lac`, with an address and prefixes of IPv6; `worker`'s clock has looked whether it may forward.
+/// Adds session 11 with an IPv4 address and IPv6 prefixes on a tunnel to `lac`, and enables forwarding.
 fn with_session(worker: &mut Worker, lac: &UdpSocket, change: impl Fn(&mut SessionEntry)) {
     let mut tunnel = tunnel(4);
     (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
@@ -118,7 +118,8 @@ fn totals(worker: &Worker) -> (SessionTotals, u64, u64, Vec<u64>) {
     )
 }
 
-/// All datagrams behind one another, and the messages that the kernel makes of them: of one size, the last may be shorter.
+/// Simulates GRO. Returns the concatenated datagrams, and the range and segment size of each message. Only
+/// the last datagram of a message may be shorter.
 fn messages(datagrams: &[Vec<u8>]) -> (Vec<u8>, Vec<(Range<usize>, usize)>) {
     let mut octets = Vec::new();
     let mut messages: Vec<(Range<usize>, usize)> = Vec::new();
@@ -148,7 +149,7 @@ fn read(core: &OwnedFd) -> Vec<Vec<u8>> {
     .collect()
 }
 
-/// What the kernel makes of what was written to a TUN with headers.
+/// Segments TUN writes according to their virtio-net headers, as the kernel does.
 fn taken_apart(written: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let apart = |octets: &Vec<u8>| {
         let (header, packet) = octets.split_at(VNET_HEADER);
@@ -209,7 +210,8 @@ fn sorted(mut packets: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     packets
 }
 
-/// What reaches the LAC of a worker after `flows`, as large packets or one by one; what went back to the core; the counts.
+/// Sends `flows` from the core, as GSO packets if `large` is set. Returns the datagrams at the LAC, the
+/// packets sent back to the core, and the counters.
 fn downlink(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> Arrived {
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     lac.set_nonblocking(true).expect("a socket");
@@ -238,7 +240,8 @@ fn downlink(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> 
         std::iter::from_fn(|| lac.recv(&mut buffer).ok().map(|length| buffer[..length].to_vec())).collect();
     let back = read(&core);
     let back = if large { taken_apart(&back) } else { back };
-    // Datagrams of different TOS may overtake one another: the flows of IPv6 have another than those of IPv4.
+    // Compare the families separately: their flows have different TOS values, so their datagrams may be
+    // reordered.
     let (of_v4, of_v6) = datagrams.into_iter().partition(|datagram| {
         let numbered = datagram[0] & 0x08 != 0;
         datagram[if numbered { 13 } else { 9 }] == 0x21

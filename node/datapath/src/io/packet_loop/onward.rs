@@ -14,7 +14,8 @@ use crate::dataplane::rate::{Direction, Priority};
 use crate::dataplane::{DropReason, Encapsulation, path};
 
 impl Worker {
-    /// Sends a frame of the session at index `from` out by session `to`. `tos` is that of the datagram in which it came.
+    /// Switches a PPP frame from the session at index `from` to session `to`. `tos` is the outer TOS of the
+    /// received datagram.
     pub(super) fn pass_onward(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
         let shard = self.shard.policy.shard;
         if !self.admits(from, Direction::Up, frame.len(), Priority::of_frame(frame)) {
@@ -25,7 +26,7 @@ impl Worker {
                 self.table.session(from).shared.count_received(shard, frame.len());
                 self.shard.counters.count_uplink(1);
             }
-            // It has been counted for the other session, which is the subscriber's.
+            // The drop has already been counted for the other leg, which is the subscriber's.
             Err(DropReason::RateDown) => {}
             Err(reason) => {
                 self.table.session(from).shared.count_drop(shard, reason);
@@ -66,7 +67,7 @@ impl Worker {
         Ok(())
     }
 
-    /// A frame that another node or another shard has passed here to be numbered.
+    /// Sends a switched frame that another node or shard has forwarded to this thread for sequencing.
     pub(super) fn take_passed_frame(&mut self, message: &[u8]) -> Result<(), DropReason> {
         let Header::Data {
             tunnel,
@@ -88,7 +89,7 @@ impl Worker {
         }
     }
 
-    /// Sends a frame out by the session at index `to`, with a number if its peer wants one.
+    /// Sends a frame on the session at index `to`, with a sequence number if the peer requires one.
     fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
         if !self.admits(to, Direction::Down, frame.len(), Priority::of_frame(frame)) {
             self.count_drops_of(to, DropReason::RateDown, 1);
@@ -97,7 +98,8 @@ impl Worker {
         let shard = self.shard.policy.shard;
         let entry = self.table.session(to);
         let way = self.table.tunnel_of(entry);
-        // Two nodes send from one address, so a datagram in fragments would not come together again.
+        // Do not fragment: several nodes send from one address, so the peer could not reassemble the
+        // fragments reliably.
         let encapsulation = self.table.encapsulation(entry);
         let room = path::room(
             way.shared.path_mtu(),
@@ -123,7 +125,7 @@ impl Worker {
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
         let slot = self.free_slot();
-        // Right behind the datagram before it, so that the kernel copies both at once.
+        // Place the datagram directly after the previous one, so that the kernel copies both at once.
         let end = head + frame.len();
         slot.get_mut(head..end)
             .ok_or(DropReason::Oversize)?

@@ -1,14 +1,14 @@
-//! Brings the packets of an anchored session to the one thread that handles them: that of the tunnel's shard on the
-//! owner. See [`crate::io::passage`].
+//! Forwards the packets of an anchored session to the only thread that may handle them: the tunnel's shard on
+//! the owner node. See [`crate::io::passage`].
 //!
-//! The first four bits of a passed packet say what it is:
+//! The first four bits of a forwarded packet identify its content:
 //!
 //! | Value | Content |
 //! |---|---|
 //! | 4, 6 | An IP packet for a subscriber. |
-//! | 0 | A frame of a switched session, behind an L2TP header with the local IDs of the leg by which it leaves. |
-//! | 1 | An MPPE frame from a subscriber, behind the outer TOS and the local IDs. |
-//! | 2 | An Ethernet frame from the peer of a pseudowire, behind the same header. |
+//! | 0 | A frame of a switched session, after an L2TP header with the outgoing leg's local IDs. |
+//! | 1 | An MPPE frame from a subscriber, after the outer TOS and the local IDs. |
+//! | 2 | An Ethernet frame from the peer of a pseudowire, after the same header. |
 //! | 3 | The reply to a probe, for the node that sent the probe. |
 
 use std::ops::Range;
@@ -36,10 +36,10 @@ pub(super) const PROBE_REPLY: u8 = 3;
 /// Bytes in front of an upstream frame: the kind, the TOS, the tunnel ID and the session ID.
 const UPSTREAM_HEADER: usize = 6;
 
-/// After this many passed packets a round turns to its other sources.
+/// Maximum forwarded packets to take from the mailbox per loop iteration.
 const PASSED_PER_ROUND: u64 = 4 * BATCH as u64;
 
-/// This thread's exchange with the other members.
+/// This thread's sender, receiver and socket for inter-node forwarding.
 pub(super) struct Members {
     pub(super) sender: Sender,
     receiver: Receiver,
@@ -110,8 +110,9 @@ impl Worker {
         self.pass(index, UPSTREAM_HEADER + frame.len());
     }
 
-    /// Passes the packet of `length` bytes in the free slot to the shard of its session's tunnel. Two shards send their
-    /// batches at different times, and a peer that keeps the order drops what comes late.
+    /// Forwards the packet of `length` bytes in the free slot to the shard of its session's tunnel. Sending
+    /// from two shards would reorder packets, because they flush at different times, and the peer would drop
+    /// the late ones.
     pub(super) fn pass_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
         self.parcels[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
         if self.parcels[shard].is_full() {
@@ -119,7 +120,7 @@ impl Worker {
         }
     }
 
-    /// Sends what has been collected for other shards and other members.
+    /// Sends the packets that have been collected for other shards and other members.
     pub(super) fn flush_passed(&mut self) {
         let own = self.shard.policy.shard;
         for shard in (0..self.parcels.len()).filter(|shard| *shard != own) {
@@ -163,7 +164,8 @@ impl Worker {
         count
     }
 
-    /// Sorts the packets of a datagram into the parcels of their shards.
+    /// Decrypts a datagram from another member, and adds each of its packets to the bundle for the packet's
+    /// shard.
     fn unpack(&mut self, datagram: &mut [u8]) {
         let Some(members) = &mut self.members else { return };
         let (policy, parcels) = (self.shard.policy, &mut self.parcels);
@@ -196,7 +198,7 @@ impl Worker {
         self.parcels[own] = parcel;
     }
 
-    /// Handles the parcels from other shards, and the packets that came over the TLS connections.
+    /// Handles the packet bundles from other shards, and the packets that arrived over the TLS connections.
     pub(super) fn take_passed(&mut self) {
         let mut packets = 0;
         while packets < PASSED_PER_ROUND
@@ -270,7 +272,8 @@ impl Worker {
     fn take_downstream(&mut self, packet: &[u8]) -> Result<(), DropReason> {
         let free = self.free_slot()[HEADROOM..].get_mut(..packet.len());
         free.ok_or(DropReason::Oversize)?.copy_from_slice(packet);
-        // The destination address decides, because the sender's copy of the session table may be older or newer.
+        // Look up the session by destination address, because the sender's copy of the session table may be
+        // older or newer.
         let (index, view) = downlink::route(&self.table, packet)?;
         let session = self.table.session(index);
         if downlink::is_anchored_elsewhere(&self.table, session)

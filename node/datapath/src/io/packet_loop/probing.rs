@@ -1,4 +1,5 @@
-//! Sends the probes that measure each line, and times their replies. See [`crate::dataplane::probe`].
+//! Sends the LCP echo probes that measure each line's loss and latency, and times their replies. See
+//! [`crate::dataplane::probe`].
 
 use std::time::Duration;
 
@@ -13,33 +14,33 @@ use crate::dataplane::{DropReason, TableUpdate};
 use crate::io::batch::BATCH;
 use crate::io::clock;
 
-/// Lines that are visited before the thread returns to subscribers' packets.
+/// Maximum lines to check for a due probe per loop iteration.
 const VISITS_PER_ROUND: usize = BATCH;
 /// Best effort, so that a probe waits in the same queues as the subscriber's packets.
 const PROBE_TOS: u8 = 0;
 
-/// This thread's lines.
+/// Probe state for the subscriber lines of this thread.
 pub(super) struct Probing {
     pub(super) schedule: Schedule,
     /// Replies in the batch that is being handled.
     replies: u32,
     /// The end of the last batch whose replies were charged to the CPU budget.
     charged_until: Duration,
-    /// Until then, a probe in flight may have lost its reply in this thread's own socket.
+    /// Until this time, a missing reply may have been dropped by this thread's own socket.
     doubt_until: Duration,
-    /// Until then, a reply that another member has passed here may have been lost on the way.
+    /// Until this time, a missing reply may have been lost in inter-node forwarding.
     passage_doubt_until: Duration,
-    /// When a visit last had something to do.
+    /// When a line was last visited rather than skipped.
     active_at: Duration,
-    /// When [`Worker::rest_if_idle`] last looked at the tunnels.
+    /// When [`Worker::rest_if_idle`] last checked the tunnels.
     checked_at: Duration,
 }
 
-/// A probe that is to be sent.
+/// A probe that must be sent now.
 #[derive(Clone, Copy)]
 struct Due {
     ids: SessionIds,
-    /// Of the session in the forwarding table.
+    /// Index of the session in the forwarding table.
     index: u32,
     /// The LCP Identifier.
     id: u8,
@@ -59,19 +60,22 @@ impl Probing {
         }
     }
 
-    /// A datagram from another member is missing. That matters for sequenced sessions, whose replies take that path all the time.
+    /// Records the loss of a datagram from another member. This affects sequenced sessions, whose probe
+    /// replies regularly use inter-node forwarding.
     pub(super) fn note_passage_gap(&mut self, now: Duration) {
         self.passage_doubt_until = now + Duration::from_secs(1);
     }
 
-    /// The socket has overflowed, which says nothing about the lines. Each line is visited within the next second.
+    /// Records a socket overflow, which must not be counted as line loss. One second is enough to visit every
+    /// line.
     pub(super) fn note_overflow(&mut self, now: Duration) {
         self.doubt_until = now + Duration::from_secs(1);
     }
 }
 
 impl Worker {
-    /// Keeps a line for each open session of this shard, unless probing is off.
+    /// Applies a table update to the probe schedule, which holds each open session of this shard that has
+    /// probing enabled.
     pub(super) fn follow_lines(&mut self, update: &TableUpdate) {
         let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
         match update {
@@ -112,7 +116,7 @@ impl Worker {
         }
     }
 
-    /// While probing is off or paused, looks once a second at each tunnel instead of each line.
+    /// While probing is off or paused, checks each tunnel once a second instead of visiting each line.
     fn rest_if_idle(&mut self) {
         let (probing, second) = (&mut self.probing, Duration::from_secs(1));
         if self.now >= probing.active_at + 2 * second && self.now >= probing.checked_at + second {
@@ -141,7 +145,8 @@ impl Worker {
                 }
                 Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
             });
-        // A line is out of the cache after a second. These misses overlap, but those between atomic updates would not.
+        // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
+        // this loop, but would be serialized between atomic updates.
         for (_, _, index) in lines.iter().flatten() {
             table.session(*index).shared.fetch_for_probe();
             self.probing.active_at = self.now;
@@ -173,7 +178,8 @@ impl Worker {
         })
     }
 
-    /// `None` if this node cannot reach the line, which is a gap in the measurement and not a loss.
+    /// Sends one probe. Returns `None` if this node cannot reach the line, which is a gap in the measurement
+    /// and not a loss.
     fn send_probe(&mut self, Due { ids, index, id, node }: Due) -> Option<()> {
         let session = self.table.session(index);
         let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
@@ -207,7 +213,8 @@ impl Worker {
         };
         let session = self.table.session(index);
         let plan = self.table.tunnel_of(session).shared.plan();
-        // A reply may carry any data (RFC 1661 §5.8), so only the ID of a member names a sender.
+        // A reply may carry any data (RFC 1661 §5.8), so accept the sender field only if it is the ID of a
+        // member.
         let is_member = |node: u32| {
             self.members
                 .as_ref()
@@ -217,7 +224,8 @@ impl Worker {
         let reply = Reply { sender, ..reply };
         let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
         let is_keepalive = line.take_keepalive();
-        // A subscriber can send any number of the others, and must not slow down the probes of all lines.
+        // Charge only measured and forwarded replies to the CPU budget. A subscriber can send any number of
+        // other replies, which must not slow down the probing of all lines.
         self.probing.replies += u32::from(matches!(verdict, Verdict::Measured | Verdict::Pass(_)));
         let is_for_actor = match verdict {
             Verdict::Measured => false,
@@ -231,7 +239,7 @@ impl Worker {
         is_keepalive || is_for_actor
     }
 
-    /// Ends a batch of datagrams. Its replies are charged with their share of its time.
+    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget.
     pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
         if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
             let end = clock::since_boot();
@@ -243,8 +251,8 @@ impl Worker {
         }
     }
 
-    /// Returns `false` if the node is no living member. The record has the kind, the Identifier, the local IDs, and the
-    /// microseconds that the detour takes.
+    /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The
+    /// record holds the kind, the Identifier, the local IDs, and the forwarding delay in microseconds.
     fn pass_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
         let Some(members) = &mut self.members else {
             return false;
@@ -261,7 +269,7 @@ impl Worker {
         true
     }
 
-    /// Takes a record of [`Self::pass_probe_reply`] from another node.
+    /// Handles a record that another node sent with [`Self::pass_probe_reply`].
     pub(super) fn take_passed_probe_reply(&mut self, record: &[u8]) -> Result<(), DropReason> {
         let &[_, id, a, b, c, d, e, f, g, h] = record.first_chunk().ok_or(DropReason::Runt)?;
         let (tunnel, session) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));

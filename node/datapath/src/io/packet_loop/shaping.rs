@@ -28,7 +28,8 @@ pub(super) struct Shapers {
 impl Shapers {
     /// Reserves the memory that this session may need.
     pub(super) fn prepare(&mut self, entry: &SessionEntry) {
-        // Both directions: another shard can give the session its second limit before this one hears of it.
+        // Prepare both directions, because another shard can set the session's second limit before this shard
+        // receives the update.
         let is_limited = !entry.limits.is_unlimited();
         if is_limited || entry.mppe.is_some() {
             self.down.prepare();
@@ -44,7 +45,7 @@ impl Shapers {
         let due = self.down.next_due().into_iter().chain(self.up.next_due()).min();
         due.map_or(LONGEST_WAIT, |due| {
             let wait = due.saturating_sub(now);
-            // Rounded up: poll(2) would return at once in the last millisecond.
+            // Round up, because poll(2) would otherwise return immediately during the last millisecond.
             let round = if wait.is_zero() { wait } else { wait + MILLISECOND };
             round.min(LONGEST_WAIT)
         })
@@ -52,7 +53,8 @@ impl Shapers {
 }
 
 impl Worker {
-    /// Whether the packet in the free slot may leave for the session now. Otherwise it is queued, or dropped and counted.
+    /// Returns whether the downstream packet in the free slot may be sent now. Otherwise the packet is
+    /// queued, or dropped and counted.
     pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
         let session = self.table.session(index);
         if session.encrypted && session.open && self.hold_for_key(index, view) {
@@ -68,7 +70,8 @@ impl Worker {
         self.count_offered(index, offered, DropReason::RateDown)
     }
 
-    /// The same for a packet from the subscriber.
+    /// Returns whether an upstream packet may be forwarded now. Otherwise the packet is queued, or dropped
+    /// and counted.
     pub(super) fn shape_upstream(&mut self, index: u32, packet: &[u8]) -> bool {
         let Some(rate) = self.table.session(index).rate(Direction::Up) else {
             return true;
@@ -79,7 +82,8 @@ impl Worker {
         self.count_offered(index, offered, DropReason::RateUp)
     }
 
-    /// Whether the rate limit lets a packet pass that cannot be queued: a ping to the LNS itself, or a switched frame.
+    /// Polices a packet that cannot be queued: a ping to the LNS itself, or a switched frame. Returns whether
+    /// the packet may pass.
     pub(super) fn admits(
         &self,
         index: u32,
@@ -103,7 +107,8 @@ impl Worker {
         true
     }
 
-    /// Whether packets for the session, `bytes` in all and all but the last of the size `largest`, leave at once.
+    /// Returns whether the rate limit lets downstream packets of `bytes` in total be sent immediately. All
+    /// except the last have the size `largest`.
     pub(super) fn passes(&self, index: u32, bytes: usize, largest: usize) -> bool {
         let rate = self.table.session(index).rate(Direction::Down);
         rate.is_none_or(|rate| {
@@ -214,7 +219,7 @@ impl Worker {
         }
     }
 
-    /// Returns whether the packet may pass.
+    /// Counts the drops in the shaper's result. Returns whether the packet may be sent now.
     fn count_offered(&self, index: u32, offered: Offered, reason: DropReason) -> bool {
         match offered {
             Offered::Send => {}
@@ -243,12 +248,13 @@ mod tests {
     use crate::io::packet_loop::from_core::tests::{large, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
 
-    /// 10 kbit/s each way, in bursts of 700 octets.
+    /// Returns limits of 10 kbit/s in each direction, with a burst of 700 bytes.
     fn slow() -> Limits {
         Limits::new((10_000, 700), (10_000, 700))
     }
 
-    /// The sample packets are small, so one of them would bypass the queue.
+    /// Exhausts the priority allowance for small packets. Otherwise one of the sample packets would bypass
+    /// the queue.
     fn use_up_priority(entry: &SessionEntry, now: Duration) {
         let (bucket, limit) = (&entry.shared.buckets.down, entry.limits.down.expect("a limit"));
         entry.shared.buckets.set(&entry.limits);

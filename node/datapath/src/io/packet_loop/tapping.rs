@@ -12,7 +12,7 @@ use crate::dataplane::uplink::Uplink;
 use crate::io::allowance::Allowance;
 use crate::io::tap::{TAPPED_PER_SECOND, Tap};
 
-/// This shard's part of it.
+/// A shard's handle on the packet trace, with its rate limit.
 pub(super) struct Tapping {
     tap: Arc<Tap>,
     copied: Allowance,
@@ -26,12 +26,12 @@ impl Tapping {
         }
     }
 
-    /// Whether anybody is traced: the rest is called only then.
+    /// Returns whether any trace is active. The other methods are called only in that case.
     pub(super) fn is_on(&self) -> bool {
         self.tap.is_open()
     }
 
-    /// What a subscriber sent, whatever becomes of it.
+    /// Copies an upstream packet, even if it is dropped later.
     pub(super) fn note_uplink(
         &mut self,
         now: Duration,
@@ -48,7 +48,7 @@ impl Tapping {
         }
     }
 
-    /// What came for him from the core, as the packets in which it leaves.
+    /// Copies a downstream packet. A GSO packet is copied as its individual segments.
     pub(super) fn note_downlink(
         &mut self,
         now: Duration,
@@ -62,7 +62,7 @@ impl Tapping {
         let Some(split) = split else {
             return self.copy(now, ids, false, || {
                 let mut whole = packet.to_vec();
-                // Where it does not fit the packet will be dropped; he sees what came.
+                // A packet with invalid checksum offsets is dropped later. The trace shows it as received.
                 let _ = finish_checksum(header, &mut whole);
                 whole
             });
@@ -77,7 +77,7 @@ impl Tapping {
         }
     }
 
-    /// What this node itself says to him.
+    /// Copies a reply that this node generated for the subscriber.
     pub(super) fn note_answer(
         &mut self,
         now: Duration,

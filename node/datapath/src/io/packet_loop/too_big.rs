@@ -7,7 +7,8 @@ use crate::dataplane::downlink::{self, HEADROOM};
 use crate::dataplane::{DropReason, TableUpdate};
 
 impl Worker {
-    /// To be called when all has been sent.
+    /// Retries the datagrams that the kernel rejected as too large. Call this after the send batch has been
+    /// flushed.
     pub(super) fn judge_too_big(&mut self) {
         let too_big = self.send.take_too_big();
         if too_big.is_empty() {
@@ -21,10 +22,12 @@ impl Worker {
         self.flush();
     }
 
-    /// `None` if the packet would only be refused again.
+    /// Processes the inner packet again with the current MTU. Returns `None` if the kernel would only reject
+    /// it again.
     fn judge_again(&mut self, datagram: &[u8]) -> Option<()> {
         let packet = downlink::inner(datagram)?;
-        // By its destination, as from the TUN. Its octets have been counted for the session, and are once more.
+        // Look up the session by destination, as for a packet from the TUN device. The packet's bytes are
+        // counted for the session a second time.
         let (session, view) = downlink::route(&self.table, packet).ok()?;
         if view.length <= usize::from(self.table.session(session).mtu) {
             self.follow_path(session);
@@ -37,7 +40,7 @@ impl Worker {
         Some(())
     }
 
-    /// Asks the kernel what the way to the session's LAC takes, and has all shards follow.
+    /// Reads the path MTU to the session's LAC from the kernel, and notifies all shards.
     fn follow_path(&mut self, session: u32) {
         let tunnel = self.table.tunnel_of(self.table.session(session));
         let local = tunnel.local.map(|local| local.ip());
@@ -48,7 +51,7 @@ impl Worker {
         let id = tunnel.id;
         self.table.follow_path(id.get());
         for shard in &self.shard.shards {
-            // One that has no room finds out in the same way.
+            // A shard with a full mailbox detects the change when one of its own datagrams is rejected.
             let _ = shard.updates.try_send(TableUpdate::Path(id));
         }
     }

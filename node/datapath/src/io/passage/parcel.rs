@@ -1,5 +1,5 @@
-//! Passed packets as a sequence of records. Threads hand them to each other in parcels, so that many packets share one
-//! allocation and one wake-up.
+//! Bundles of forwarded packets, encoded as a sequence of records. Threads exchange whole bundles, so that
+//! many packets share one allocation and one wake-up.
 //!
 //! ```text
 //!   0               2           4
@@ -14,11 +14,11 @@ pub(crate) const RECORD_HEADER: usize = 4;
 /// Bytes of the longest packet that a record can hold.
 pub(crate) const PACKET_MAX: usize = u16::MAX as usize;
 
-/// Bytes at which a parcel is full. Its memory has room for one more packet of the usual size.
+/// Size in bytes at which a bundle is full. Its allocation has space for one more packet of typical size.
 const PARCEL_BYTES: usize = 28 * 1024;
 const PARCEL_CAPACITY: usize = 32 * 1024;
 
-/// Packets for one shard.
+/// Forwarded packets for one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Parcel {
     pub(crate) bytes: Vec<u8>,
@@ -26,7 +26,7 @@ pub(crate) struct Parcel {
 }
 
 impl Parcel {
-    /// A parcel with one packet.
+    /// Creates a bundle with one packet.
     pub(crate) fn of(tunnel: u16, packet: &[u8]) -> Self {
         Self {
             bytes: [&header(tunnel, packet)[..], packet].concat(),
@@ -47,20 +47,21 @@ impl Parcel {
         self.packets += 1;
     }
 
-    /// Empties the parcel and keeps its memory.
+    /// Empties the bundle and keeps its allocation.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.packets = 0;
     }
 }
 
-/// The header of a packet's record.
+/// Encodes the record header for a packet.
 pub(crate) fn header(tunnel: u16, packet: &[u8]) -> [u8; RECORD_HEADER] {
     let length = u16::try_from(packet.len()).expect("callers limit the length of a packet");
     (u32::from(length) << 16 | u32::from(tunnel)).to_be_bytes()
 }
 
-/// The tunnel ID and the packet of the record at `at`, if `bytes` holds all of it. The next record follows the packet.
+/// Returns the tunnel ID and the packet range of the record at offset `at`, or `None` if the record is
+/// incomplete. The next record follows the packet.
 pub(crate) fn record(bytes: &[u8], at: usize) -> Option<(u16, Range<usize>)> {
     let header = u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?);
     let start = at + RECORD_HEADER;

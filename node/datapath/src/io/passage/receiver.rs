@@ -1,4 +1,4 @@
-//! A packet thread's datagrams from other members: authenticates them, and takes their packets out.
+//! Authenticates and decrypts the datagrams from other members, and extracts the forwarded packets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use super::wire::{DATAGRAM, Header, Reassembly};
 use super::{Lane, Passage};
 use crate::dataplane::uplink::Policy;
 
-/// The least time between two confirmations of a lane. It is shorter than the sender's time between two probes.
+/// Minimum interval between two confirmations of a lane. It is shorter than the sender's probe interval.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// The receiving side of inter-node forwarding in one packet thread.
 pub(crate) struct Receiver {
     passage: Arc<dyn Passage>,
     /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
@@ -28,7 +28,7 @@ struct LaneState {
     confirmed: Option<Duration>,
 }
 
-/// A datagram is not authentic, or is replayed or late.
+/// The datagram failed authentication, was replayed or arrived out of order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refused;
 
@@ -46,7 +46,7 @@ impl Receiver {
         std::mem::take(&mut self.has_gap)
     }
 
-    /// Calls `take` with the tunnel ID of each packet that this datagram completes.
+    /// Calls `take` with the tunnel ID and the data of each packet that this datagram completes.
     pub(crate) fn receive(
         &mut self,
         now: Duration,
@@ -55,7 +55,8 @@ impl Receiver {
         take: impl FnMut(u16, &[u8]),
     ) -> Result<(), Refused> {
         let is_full_size = datagram.len() == DATAGRAM;
-        // A replay could reach another thread behind a forged datagram, if GRO merges the two.
+        // Accept only this thread's lanes. A replay could otherwise reach a second thread, if GRO appends it
+        // to a forged datagram.
         let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
         let header = Header::parse(datagram).filter(is_ours).ok_or(Refused)?;
         let (node, key) = self.passage.source(header.key).ok_or(Refused)?;
@@ -71,7 +72,8 @@ impl Receiver {
         if !lane.reassembly.add(&header, body, take) {
             return Err(Refused);
         }
-        // Data counts too, so that a flood which drops the probes does not look like a firewall.
+        // Confirm full-size data datagrams too, so that probes lost under overload are not mistaken for a
+        // firewall.
         if is_full_size && lane.confirmed.is_none_or(|last| now >= last + CONFIRM_INTERVAL) {
             lane.confirmed = Some(now);
             self.passage.confirm(node, header.lane);

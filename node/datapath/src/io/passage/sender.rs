@@ -1,4 +1,5 @@
-//! A packet thread's packets for other members: collects them in batches, and chooses between UDP and the TLS connection.
+//! Sends forwarded packets to other members: collects them in batches, and chooses between UDP and the TLS
+//! connection.
 
 use std::io;
 use std::net::UdpSocket;
@@ -29,7 +30,7 @@ pub(crate) enum Transport {
     Stream,
 }
 
-/// See the module.
+/// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
     passage: Arc<dyn Passage>,
     wire: Wire,
@@ -41,7 +42,7 @@ pub(crate) struct Sender {
 struct Wire {
     socket: UdpSocket,
     lane: Lane,
-    /// The number of the next datagram. It is part of the nonce, and therefore never starts again.
+    /// Sequence number of the next datagram. It is part of the nonce, so it is never reset.
     number: u64,
     is_segmented: bool,
     /// Packets that the kernel has refused since the last flush.
@@ -58,7 +59,7 @@ struct Outbox {
     transport: Transport,
 }
 
-/// Whether the datagrams to one member arrive.
+/// Tracks whether UDP datagrams reach one member.
 #[derive(Debug, Default)]
 struct Probing {
     confirmations: u32,
@@ -100,7 +101,7 @@ impl Sender {
         self.passage.round_trip(node)
     }
 
-    /// As [`Self::send`], for any member.
+    /// Like [`Self::send`], but sends to `node` instead of the tunnel's owner.
     pub(crate) fn send_to(
         &mut self,
         now: Duration,

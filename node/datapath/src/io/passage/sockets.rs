@@ -33,7 +33,7 @@ pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Soc
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
         if address.is_ipv6() {
-            // Sockets that differ in this do not form a group.
+            // All sockets of a `SO_REUSEPORT` group must have the same value for this option.
             socket.set_only_v6(cluster.only_v6()?)?;
         }
         socket::enlarge_buffers(&socket)?;
@@ -57,7 +57,7 @@ pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Soc
     (0..shards).map(open).collect()
 }
 
-/// Has the kernel cut what is sent into full datagrams, or not. Returns whether the kernel does so now.
+/// Enables or disables UDP GSO on the socket. Returns whether GSO is now enabled.
 pub(crate) fn set_segmented(socket: &UdpSocket, is_on: bool) -> bool {
     let size = if is_on { wire::DATAGRAM as libc::c_int } else { 0 };
     socket::set_option(&SockRef::from(socket), libc::SOL_UDP, libc::UDP_SEGMENT, size).is_ok() && is_on
@@ -66,7 +66,7 @@ pub(crate) fn set_segmented(socket: &UdpSocket, is_on: bool) -> bool {
 fn receiving(socket: Socket, address: SocketAddr) -> io::Result<ShardSocket> {
     socket.set_reuse_port(true)?;
     socket::set_option(&socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
-    // The L2TP sockets have reported it if the kernel lacks this.
+    // If the kernel lacks UDP GRO, this was already logged for the L2TP sockets.
     let _ = socket::set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1);
     socket.bind(&address.into())?;
     Ok(ShardSocket::new(address, socket))

@@ -1,4 +1,4 @@
-//! Passing over real loopback sockets, with a stand-in for the TLS connection.
+//! Tests of inter-node forwarding over real loopback sockets, with a mock TLS connection.
 
 use std::net::UdpSocket;
 use std::os::fd::AsFd;
@@ -17,7 +17,8 @@ use crate::io::socket::ShardSocket;
 
 const OWNER: NodeId = NodeId::new(2);
 
-/// A cluster in which every tunnel has another owner, whose cluster port is this node's own.
+/// A mock cluster in which another node owns every tunnel. Datagrams for that node loop back to this node's
+/// cluster port.
 pub(crate) struct Looped {
     socket: UdpSocket,
     destination: Arc<Destination>,
@@ -29,7 +30,7 @@ impl Looped {
     pub(crate) fn new() -> Arc<Self> {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("a socket");
         let any: SocketAddr = "127.0.0.1:0".parse().expect("an address");
-        // After the bind, so that the kernel does not choose the port of another test.
+        // Set SO_REUSEPORT only after binding, so that the kernel does not choose the port of another test.
         socket.bind(&any.into()).expect("a free port");
         socket.set_reuse_port(true).expect("an option");
         let socket = UdpSocket::from(socket);
@@ -74,7 +75,7 @@ impl Passage for Looped {
     }
 }
 
-/// Lane 4 of a member, and the second of the owner's three packet threads.
+/// A sender on lane 4, and a receiver in the second of the owner's three packet threads.
 struct Bed {
     cluster: Arc<Looped>,
     sender: Sender,

@@ -1,16 +1,17 @@
-//! The datagrams between the packet threads of two members, without I/O.
+//! Wire format and encryption of the datagrams between the packet threads of two members, without I/O.
 //!
 //! ```text
 //!   0       4      6       8        16       24
 //!   | magic | lane | first | key ID | number | AES-256-GCM ciphertext, and a 16-byte tag |
 //! ```
 //!
-//! A batch of [records](super::parcel) is cut into datagrams of equal size, regardless of where a record ends. Small packets
-//! therefore share a datagram, large ones need no IP fragmentation, and the kernel moves the whole batch as one packet
-//! (UDP GSO and GRO). `first` is the offset of the first record that begins in the datagram, which lets the receiver
-//! continue after a loss.
+//! A batch of [records](super::parcel) is split into datagrams of equal size, regardless of where a record
+//! ends. Small packets therefore share a datagram, large ones need no IP fragmentation, and the kernel moves
+//! the whole batch as one packet (UDP GSO and GRO). `first` is the offset of the first record that begins in
+//! the datagram, which lets the receiver continue after a loss.
 //!
-//! Each TLS connection has its own key, and each lane counts its datagrams, so lane and number form a unique nonce.
+//! Each TLS connection has its own key, and each lane counts its datagrams, so lane and number form a unique
+//! nonce.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
@@ -20,10 +21,11 @@ use super::parcel::{self, RECORD_HEADER};
 /// Distinguishes these datagrams from the members' other datagrams, which begin with a random key ID.
 pub const MAGIC: [u8; 4] = *b"HFp1";
 
-/// Bytes of a key.
+/// Length of an AES-256 key.
 pub const KEY_BYTES: usize = 32;
 
-/// Bytes of a full datagram. With IPv6 it needs an MTU of 1,400 bytes, which overlay networks have too.
+/// Size of a full datagram in bytes. With IPv6 it needs an MTU of 1,400 bytes, which even overlay networks
+/// provide.
 pub(crate) const DATAGRAM: usize = 1_352;
 
 /// The offset of the lane, by which the kernel selects the receiving socket.
@@ -48,7 +50,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// The ID travels in clear text, and must reveal nothing about the key.
+    /// Creates a key. `id` is sent in clear text, so it must reveal nothing about the key.
     pub fn new(id: u64, key: &[u8; KEY_BYTES]) -> Self {
         let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's length");
         Self {
@@ -64,7 +66,7 @@ impl std::fmt::Debug for Key {
     }
 }
 
-/// Packets on their way to one member, already laid out as datagrams.
+/// Packets queued for one member, already laid out as datagrams.
 #[derive(Debug)]
 pub(crate) struct Batch {
     bytes: Vec<u8>,
@@ -100,7 +102,7 @@ impl Batch {
         self.packets += 1;
     }
 
-    /// Makes an empty batch a full-size datagram without records.
+    /// Adds a probe, which is a full-size datagram without records. The batch must be empty.
     pub(crate) fn push_probe(&mut self) {
         self.write(&[0; BODY]);
     }
@@ -132,7 +134,8 @@ impl Batch {
         self.packets = 0;
     }
 
-    /// The free bytes in the last datagram. Begins another datagram if there are none.
+    /// Returns the number of free bytes in the last datagram. Starts a new datagram first if the last one is
+    /// full.
     fn room(&mut self) -> usize {
         if self.bytes.len() % DATAGRAM == DATAGRAM - TAG {
             self.bytes.extend_from_slice(&[0; TAG]);
@@ -184,10 +187,10 @@ impl Header {
     }
 }
 
-/// Puts the records of one lane together again.
+/// Reassembles the records of one lane from its datagrams.
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly {
-    /// The lowest number that is still accepted.
+    /// The lowest datagram number that is still accepted.
     next: u64,
     /// The beginning of a record whose rest has not arrived.
     partial: Vec<u8>,
@@ -239,7 +242,7 @@ mod tests {
         Key::new(7, &[1; KEY_BYTES])
     }
 
-    /// The datagrams for these packets. The tunnel ID of a packet is its position.
+    /// Encodes and encrypts `packets` into datagrams. Each packet's index is used as its tunnel ID.
     fn sealed(packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
         let (mut batch, mut number, mut datagrams) = (Batch::new(), 0, Vec::new());
         let mut flush = |batch: &mut Batch| {

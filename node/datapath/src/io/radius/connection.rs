@@ -28,7 +28,7 @@ enum PacketSink {
 }
 
 impl RadiusConnection {
-    /// Opens it; a stream is connected meanwhile.
+    /// Opens the connection. A TLS stream connects in the background.
     pub(super) fn open(
         settings: &EndpointSettings,
         key: (EndpointId, u16),
@@ -57,10 +57,11 @@ impl RadiusConnection {
         self.number
     }
 
-    /// `false` if it could not be sent.
+    /// Sends a packet without blocking. Returns false on failure.
     pub(super) fn send(&self, octets: Arc<[u8]>) -> bool {
         match &self.sink {
-            // Not by way of the runtime, which takes a new socket for a full one until it has been polled: the first packet would be lost.
+            // Bypass tokio, which treats a new socket as not writable until it has been polled. The first
+            // packet would otherwise be lost.
             PacketSink::Udp(socket, server) => SockRef::from(&**socket).send_to(&octets, server).is_ok(),
             PacketSink::Stream(packets) => packets.try_send(octets).is_ok(),
         }

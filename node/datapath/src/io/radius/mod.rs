@@ -32,28 +32,28 @@ mod udp;
 
 const LOG_TARGET: &str = "holdfast::io::radius";
 
-/// Questions that wait for the thread; more are answered at once by [`NoAnswer::Busy`].
+/// Maximum requests queued for the thread. Further requests fail immediately with [`NoAnswer::Busy`].
 pub const QUEUE: usize = 8_192;
-/// Replies that wait for it; more wait in the kernel's buffers.
+/// Maximum replies queued for the thread. Further replies wait in the kernel's socket buffers.
 const ARRIVALS: usize = 1_024;
 
-/// What became of a question.
+/// The outcome of a RADIUS request.
 #[derive(Debug)]
 pub enum Answer {
     /// A reply that was verified.
     Reply {
-        /// Of its server.
+        /// The group of the server that replied.
         group: String,
-        /// Who sent it.
+        /// The server that replied.
         server: String,
-        /// The packet.
+        /// The reply packet.
         octets: Vec<u8>,
     },
-    /// There is none.
+    /// The request got no valid reply.
     None(NoAnswer),
 }
 
-/// Why there is no answer.
+/// Why a RADIUS request got no valid reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
     /// No server has answered.
@@ -62,28 +62,28 @@ pub enum NoAnswer {
     /// Answers came, but none passed verification.
     #[error("{0}")]
     Discarded(Discarded),
-    /// Too many questions.
+    /// The request queue is full.
     #[error("too many RADIUS requests are pending")]
     Busy,
-    /// The same one has asked again; that question is answered.
+    /// A newer request with the same token has replaced this one, and gets the reply.
     #[error("superseded by a newer request")]
     Superseded,
-    /// See there.
+    /// The client could not send the request.
     #[error(transparent)]
     NotAsked(#[from] AskError),
 }
 
-/// How often the thread reports progress, and after what silence it counts as hung.
+/// How often the thread reports progress, and how long without a report makes it hung.
 const BEAT: Duration = Duration::from_millis(50);
 const PULSE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Takes an answer, on the client's thread: it must not block.
+/// Receives the outcome of a request. It runs on the client's thread and must not block.
 pub type Taker = Box<dyn FnOnce(Answer) + Send>;
 
-/// The way to the servers.
+/// Handle for sending requests through the RADIUS client's thread.
 pub struct Radius {
     orders: mpsc::Sender<ToThread>,
-    /// Settings that were not taken over yet; the newest count.
+    /// Settings that have not been applied yet. Newer settings replace older ones.
     settings: Arc<Mutex<Option<Settings>>>,
     client: Arc<Mutex<Client>>,
     metrics: Arc<Metrics>,
@@ -102,25 +102,25 @@ enum ToThread {
     Watch(Pulse),
 }
 
-/// What comes back from the sockets.
+/// An event from a UDP socket or TLS connection.
 enum Arrival {
     Reply {
         endpoint: EndpointId,
         socket: u16,
         octets: Vec<u8>,
     },
-    /// A stream is over, or could not be made.
+    /// A TLS connection has closed or could not be established.
     Ended {
         endpoint: EndpointId,
         socket: u16,
-        /// Which of the streams in this place.
+        /// Distinguishes successive connections for the same endpoint and socket number.
         connection: u64,
         why: String,
     },
 }
 
 impl Radius {
-    /// Starts the thread, which ends with the handle.
+    /// Starts the thread, which runs until the handle is dropped.
     pub fn start(settings: Settings, metrics: Arc<Metrics>) -> io::Result<Self> {
         let (orders, queue) = mpsc::channel(QUEUE);
         let client = Arc::new(Mutex::new(Client::default()));
@@ -147,7 +147,7 @@ impl Radius {
         })
     }
 
-    /// Asks. The taker is called once, whatever happens.
+    /// Sends a request. `taker` is called once with the outcome, unless the caller abandons the request.
     pub fn ask(&self, ask: Ask, taker: Taker) {
         let Err(refused) = self.orders.try_send(ToThread::Ask(Box::new(ask), taker)) else {
             return;
@@ -158,48 +158,48 @@ impl Radius {
         }
     }
 
-    /// Has the health monitor watch the thread, without which no login succeeds.
+    /// Registers the thread with the health monitor, because no login succeeds without it.
     pub fn sign_on(&self, pulses: &Pulses) {
         let pulse = pulses.sign_on_control("radius", PULSE_LIMIT, clock::since_boot());
-        // If the queue is full, the pulse is dropped and signs off.
+        // If the queue is full, the handle is dropped, which unregisters the thread.
         let _ = self.orders.try_send(ToThread::Watch(pulse));
     }
 
-    /// Goes over to other servers.
+    /// Replaces the server settings.
     pub fn configure(&self, settings: Settings) {
         *lock(&self.settings) = Some(settings);
-        // Should the queue be full, the next order brings them.
+        // If the queue is full, the thread applies the settings with its next command.
         let _ = self.orders.try_send(ToThread::Configure);
     }
 
-    /// The last reply that failed verification, of a request that is still under way.
+    /// Returns why the last reply to a pending request failed verification.
     pub fn discarded(&self, token: u64) -> Option<Discarded> {
         lock(&self.client).discarded(token)
     }
 
     /// See [`Client::check`].
     pub fn check(&self, wanted: BTreeSet<Service>) {
-        // If the queue is full, the caller's next call makes up for this one.
+        // If the queue is full, the check is skipped until the next call.
         let _ = self.orders.try_send(ToThread::Check(wanted));
     }
 
     /// See [`Client::reach`].
     pub fn reach(&self) -> BTreeMap<Service, Reach> {
         let mut client = lock(&self.client);
-        // The thread applies new settings only with its next order.
+        // The thread applies new settings only with its next command.
         if let Some(settings) = lock(&self.settings).take() {
             client.configure(clock::since_boot(), settings);
         }
         client.reach(clock::since_boot())
     }
 
-    /// All servers and how they do.
+    /// Returns the health and counters of all servers.
     pub fn servers(&self) -> Vec<ServerState> {
         lock(&self.client).servers()
     }
 }
 
-/// The thread's state stays right even if somebody panicked while he looked at it.
+/// Locks `mutex` and ignores poisoning. The state stays valid even if a reader panicked.
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -394,7 +394,8 @@ impl Worker {
         }
     }
 
-    /// What cannot be sent now is lost, as on the wire: it is sent again.
+    /// Sends a packet, and opens the connection if necessary. A packet that cannot be sent now is dropped,
+    /// and retransmitted like one lost in the network.
     fn send(&mut self, endpoint: EndpointId, socket: u16, octets: Arc<[u8]>) {
         let place = (endpoint, socket);
         if !self.connections.contains_key(&place) {
@@ -422,7 +423,7 @@ impl Worker {
     }
 }
 
-/// From the operating system's generator by way of a cipher: nobody can foresee them (RFC 2865 §3).
+/// Returns unpredictable bytes (RFC 2865 §3) from a cryptographic generator that the operating system seeds.
 fn random() -> [u8; 16] {
     rand::random()
 }

@@ -14,16 +14,18 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 /// An X.500 common name (2.5.4.3) in DER.
 const COMMON_NAME: &[u8] = &[0x06, 3, 0x55, 0x04, 0x03];
 
-/// Checks the chain as usual, and the name as the module says.
+/// Verifies a server certificate. Matches the common name if the certificate has no subject alternative
+/// names.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// Of the chain.
+    /// The standard verifier, which checks the certificate chain.
     pub(super) usual: Arc<WebPkiServerVerifier>,
-    /// As it stands in the configuration, or the address.
+    /// The configured server name, or else the server's IP address.
     pub(super) name: String,
 }
 
-/// What is asked for in the handshake. A name that no host can have is in the certificate alone.
+/// Returns the server name for the TLS handshake. If `name` is not a valid host name, returns the IP address;
+/// `name` is then only compared with the certificate.
 pub(super) fn asked_for(name: &str, address: SocketAddr) -> ServerName<'static> {
     ServerName::try_from(name.to_owned()).unwrap_or(ServerName::IpAddress(address.ip().into()))
 }
@@ -40,7 +42,7 @@ impl ServerCertVerifier for Verifier {
         let judged = self
             .usual
             .verify_server_cert(certificate, between, asked_for, ocsp, now);
-        // The name is looked at last: all else is right.
+        // The name is checked last, so this error means that all other checks have passed.
         let Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })) =
             &judged
         else {
@@ -85,14 +87,14 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// The last one of the subject, which is the most specific.
+/// Returns the last common name of the certificate's subject, which is the most specific one.
 fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let subject = certificate.subject();
     let at = subject
         .windows(COMMON_NAME.len())
         .rposition(|window| window == COMMON_NAME)?;
-    // A string's tag, its length, which is 64 at most (RFC 5280, appendix A.1), and its octets.
+    // The DER string has a tag, a one-octet length (at most 64, RFC 5280, appendix A.1), and the content.
     let [_, length, rest @ ..] = &subject[at + COMMON_NAME.len()..] else {
         return None;
     };

@@ -11,7 +11,7 @@ use crate::config::Secret;
 use crate::config::{Requirement, TlsSettings, Transport};
 
 const SECRET: &[u8] = b"s3cret";
-/// Longer than anything here takes; no test asserts a time.
+/// A timeout that no test should reach. No test asserts a duration.
 const LONG: Duration = Duration::from_secs(60);
 
 fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
@@ -87,7 +87,7 @@ fn a_lost_request_is_sent_again_and_answered() {
     let lost = buffer[..first].to_vec();
     let (length, from) = server.recv_from(&mut buffer).expect("again");
     assert_eq!(buffer[..length], lost);
-    // From elsewhere: it is not looked at.
+    // A reply from another source port is ignored.
     let stranger = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     stranger.send_to(&response(&lost), from).expect("sent");
     server.send_to(&response(&lost), from).expect("sent");
@@ -120,7 +120,7 @@ fn nobody_answers() {
     );
 }
 
-/// A server that speaks TLS: answers one request a stream and closes it.
+/// Starts a TLS server that answers one request per connection and then closes it.
 fn tls_server(folder: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
     let mut params = CertificateParams::new(Vec::new()).expect("parameters");

@@ -23,17 +23,18 @@ use crate::aaa::radius::client::EndpointId;
 use crate::aaa::radius::packet::{HEADER, LONGEST};
 use crate::config::{TlsSettings, pem};
 
-/// From the call to the end of the handshake.
+/// Time limit for the TCP connect and the TLS handshake together.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Without a packet from the server before the kernel asks whether it is there.
+/// Idle time before the kernel sends TCP keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(15);
-/// What was sent and not acknowledged for so long ends the stream.
+/// The connection is closed if sent data stays unacknowledged for this long.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 
-/// Both sides show certificates; the server's must be signed by the CA and bear its name.
+/// Builds the configuration for mutual TLS. The server's certificate must be signed by the CA and match the
+/// server name.
 ///
 /// # Errors
-/// Which file is not what it should be.
+/// A certificate or key file is invalid. The message names the file.
 pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConfig>, String> {
     let wrong = |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let mut roots = RootCertStore::empty();
@@ -60,13 +61,13 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
     Ok(Arc::new(config))
 }
 
-/// As configured, or the address.
+/// Returns the configured server name, or else the server's IP address.
 pub(super) fn name(files: &TlsSettings, address: SocketAddr) -> String {
     let name = files.server_name.clone();
     name.unwrap_or_else(|| address.ip().to_string())
 }
 
-/// Connects, then carries packets both ways until the stream ends or nobody has packets for it any more.
+/// Connects, and then relays packets in both directions until the stream or the `packets` channel closes.
 pub(super) async fn carry(
     address: SocketAddr,
     config: Arc<ClientConfig>,
@@ -92,7 +93,7 @@ pub(super) async fn carry(
         connection,
         why,
     };
-    // Without a client there is nobody to be told.
+    // Sending fails only if the client has stopped.
     let _ = arrivals.send(ended).await;
 }
 
@@ -103,7 +104,7 @@ async fn connect(
 ) -> io::Result<TlsStream<TcpStream>> {
     let tcp = TcpStream::connect(address).await?;
     tcp.set_nodelay(true)?;
-    // A way that has gone is found out by the kernel, also while nothing is asked.
+    // TCP keepalives detect a broken path even while there are no requests.
     let socket = SockRef::from(&tcp);
     let keepalive = TcpKeepalive::new()
         .with_time(KEEPALIVE)
@@ -148,7 +149,8 @@ async fn exchange(
     }
 }
 
-/// The next packet, by the length in its header; `None` at the end of the stream. A length that cannot be ends the stream (RFC 6614 §3.4).
+/// Reads one packet, delimited by the length in its header. Returns `None` at the end of the stream. An
+/// invalid length is an error that closes the stream (RFC 6614 §3.4).
 async fn read_packet(reader: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let mut octets = vec![0; 4];
     match reader.read_exact(&mut octets).await {

@@ -13,7 +13,8 @@ use super::Arrival;
 use crate::aaa::radius::client::EndpointId;
 use crate::aaa::radius::packet::LONGEST;
 
-/// A socket for `server`, at a port that nobody foresees. The kernel picks the address for each packet, by the route that there is then.
+/// Opens a socket for `server` on an unpredictable port. The kernel selects the source address for each
+/// packet from the current route.
 pub(super) fn open(server: SocketAddr) -> io::Result<UdpSocket> {
     let local: SocketAddr = match server {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
@@ -24,14 +25,15 @@ pub(super) fn open(server: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket)
 }
 
-/// Hands in what comes from the server, until the client is gone.
+/// Forwards datagrams from `server` to the client, until the client stops.
 pub(super) async fn receive(
     socket: Arc<UdpSocket>,
     server: SocketAddr,
     (endpoint, id): (EndpointId, u16),
     arrivals: mpsc::Sender<Arrival>,
 ) {
-    // One octet more than a packet has: what fills it was cut off, and does not parse.
+    // One octet more than the longest RADIUS packet. A datagram that fills the buffer was truncated and fails
+    // to parse.
     let mut buffer = [0; LONGEST + 1];
     loop {
         match socket.recv_from(&mut buffer).await {
@@ -47,7 +49,7 @@ pub(super) async fn receive(
                     return;
                 }
             }
-            // ICMP's word on what we sent proves nothing and is no reason to stop, nor to spin.
+            // An ICMP error is unauthenticated, so keep receiving. The sleep prevents a busy loop.
             Err(_) => tokio::time::sleep(Duration::from_millis(1)).await,
         }
     }

@@ -13,13 +13,14 @@ use crate::io::MAX_DATAGRAM;
 /// Frames in one system call.
 pub(crate) const FRAMES: usize = 32;
 
-/// Bytes for a received frame, which the NIC may have merged from many. Memory that no frame reaches is never touched.
+/// Buffer size for a received frame, which the NIC may have coalesced from many. The unused part of the
+/// buffer is never touched.
 const READ_SLOT: usize = 65 * 1024 + 64;
 
-/// Bytes for a frame that is sent, with its offload header and a further tag.
+/// Buffer size for an outgoing frame, including its offload header and an additional VLAN tag.
 const WRITE_SLOT: usize = MAX_DATAGRAM + 64;
 
-/// Room for the tag and the drop counter with their headers, aligned as `cmsghdr` must be.
+/// Ancillary data buffer for the VLAN tag and the drop counter, aligned for `cmsghdr`.
 type Control = [u64; 8];
 
 /// The buffers of one call. The vectors never grow, so the pointers into them stay valid.
@@ -44,7 +45,7 @@ pub(crate) struct Writer {
 
 impl Messages {
     fn new(slot: usize) -> Self {
-        // SAFETY: these are plain data for which zero is a value.
+        // SAFETY: these are plain C structs for which all zeros is valid.
         let (vector, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
         Self {
             bytes: vec![0; FRAMES * slot],
@@ -71,10 +72,11 @@ impl Reader {
         }
     }
 
-    /// Reads the frames that wait, at most [`FRAMES`], and returns their number.
+    /// Reads up to [`FRAMES`] queued frames, and returns their number.
     ///
     /// # Errors
-    /// EINVAL once for each merged frame that the kernel cannot describe, and ENETDOWN once when the link goes down.
+    /// EINVAL once for each coalesced frame whose offload type the kernel cannot describe, and ENETDOWN once
+    /// when the link goes down.
     pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         for at in 0..FRAMES {
             self.messages.point(at, at * READ_SLOT, READ_SLOT);
@@ -106,16 +108,16 @@ impl Reader {
         (data.tp_status & libc::TP_STATUS_VLAN_VALID != 0).then_some(Tag([a, b, c, d]))
     }
 
-    /// How many frames the socket had had no room for when this one arrived. The number wraps.
+    /// Returns the socket's overflow counter at the time this frame arrived. The counter wraps.
     pub(crate) fn dropped(&self, at: usize) -> u32 {
         self.control(at, (libc::SOL_SOCKET, libc::SO_RXQ_OVFL))
             .unwrap_or(0)
     }
 
-    /// A received frame.
+    /// Returns the received frame at index `at`.
     ///
     /// # Errors
-    /// The reason to drop it.
+    /// The reason why the frame must be dropped.
     pub(crate) fn frame(&mut self, at: usize) -> Result<Received<'_>, DropReason> {
         let message = &self.messages.headers[at];
         let is_whole = message.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
@@ -128,7 +130,8 @@ impl Reader {
         )
     }
 
-    /// `T` must be the plain data that the kernel sends for this level and type.
+    /// Reads the ancillary data with this level and type. `T` must be the plain data type that the kernel
+    /// sends for it.
     fn control<T: Copy>(&self, at: usize, wanted: (libc::c_int, libc::c_int)) -> Option<T> {
         let message = &self.messages.headers[at].msg_hdr;
         // SAFETY: the kernel has written the control messages and their length, the macros stay within that length, and the
@@ -161,7 +164,7 @@ impl Writer {
         self.frames
     }
 
-    /// The buffer for the next frame. There must be fewer than [`FRAMES`].
+    /// Returns the buffer for the next frame. Fewer than [`FRAMES`] frames must be queued.
     pub(crate) fn slot(&mut self) -> &mut [u8] {
         &mut self.messages.bytes[self.used + VNET_HEADER..self.used + WRITE_SLOT]
     }
@@ -174,13 +177,13 @@ impl Writer {
         self.used += VNET_HEADER + length;
     }
 
-    /// Forgets all frames, and returns their number.
+    /// Discards all queued frames, and returns their number.
     pub(crate) fn clear(&mut self) -> usize {
         self.used = 0;
         std::mem::take(&mut self.frames)
     }
 
-    /// Sends all frames, and reports each one that the kernel does not take.
+    /// Sends all queued frames, and calls `refused` for each one that the kernel rejects.
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>, mut refused: impl FnMut(DropReason)) {
         let (frames, mut at) = (self.clear(), 0);
         while at < frames {

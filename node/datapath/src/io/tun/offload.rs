@@ -6,26 +6,26 @@ use libc::{TUN_F_CSUM, TUN_F_TSO_ECN, TUN_F_TSO4, TUN_F_TSO6, TUN_F_USO4, TUN_F_
 
 const LOG_TARGET: &str = "holdfast::io::tun::offload";
 
-/// TCP segments of one flow come as one packet, checksums unfinished (Linux 2.6.27).
+/// Checksum offload and TCP segmentation offload (Linux 2.6.27).
 const TCP: c_uint = TUN_F_CSUM | TUN_F_TSO4 | TUN_F_TSO6 | TUN_F_TSO_ECN;
-/// UDP datagrams of one flow and size do too (Linux 6.2).
+/// UDP segmentation offload (Linux 6.2).
 const UDP: c_uint = TUN_F_USO4 | TUN_F_USO6;
 
-/// What the kernel does for the queues of a device.
+/// The offloads that are enabled on a TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offload {
-    /// Each packet has a [`VnetHeader`](crate::dataplane::offload::VnetHeader), those that we write too.
+    /// Packets in both directions are preceded by a [`VnetHeader`](crate::dataplane::offload::VnetHeader).
     pub header: bool,
-    /// The kernel hands over TCP segments as one large packet.
+    /// The kernel delivers several TCP segments as one GSO packet.
     pub tcp: bool,
-    /// The kernel hands over UDP datagrams of one size as one large packet.
+    /// The kernel delivers several equally sized UDP datagrams as one GSO packet.
     pub udp: bool,
-    /// How many of these were asked for in vain.
+    /// Number of requested offloads that the kernel does not support.
     pub lacks: u8,
 }
 
-/// Asks by `set` for as much as the kernel has, for a device whose packets have a header if `header`. What it lacks although
-/// it was `wanted` is said in the log.
+/// If `wanted`, enables all supported offloads through `set`, and logs the missing ones. `header` is whether
+/// the device uses virtio-net headers.
 pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::Result<()>) -> Offload {
     if !wanted {
         return Offload::default();
@@ -75,7 +75,8 @@ mod tests {
     use super::*;
     use std::cell::RefCell;
 
-    /// What comes of a kernel that has `features`, and what it was asked for.
+    /// Negotiates with a mock kernel that supports `features`. Returns the result and the requested feature
+    /// sets.
     fn asked(wanted: bool, header: bool, features: c_uint) -> (Offload, Vec<c_uint>) {
         let asked = RefCell::new(Vec::new());
         let offload = negotiate(wanted, header, |all| {

@@ -26,7 +26,7 @@ impl AsFd for TunQueue {
 }
 
 impl TunQueue {
-    /// A queue of a device that was opened with `offload`.
+    /// Wraps a queue of a device that was opened with `offload`.
     pub(crate) fn new(descriptor: OwnedFd, offload: Offload) -> Self {
         Self { descriptor, offload }
     }
@@ -35,16 +35,17 @@ impl TunQueue {
         self.descriptor
     }
 
-    /// What the kernel does for the queue.
+    /// Returns the offloads that are enabled on the queue.
     pub(crate) fn offload(&self) -> Offload {
         self.offload
     }
 
-    /// Reads one packet to `buffer[VNET_HEADER..]`; what it is and how long. What is in front of it is room for other headers
-    /// then: a plain read(2) costs the kernel less than a vector.
+    /// Reads one packet into `buffer[VNET_HEADER..]`, and returns its header and length. The bytes in front
+    /// of the packet can then be reused for other headers. A plain read(2) is cheaper than a vectored read.
     ///
     /// # Errors
-    /// EAGAIN if none waits; EINVAL if it is of a kind that was not asked for. It is gone then.
+    /// EAGAIN if the queue is empty. EINVAL if the packet has an unsupported GSO type, in which case it is
+    /// discarded.
     pub(crate) fn read(&self, buffer: &mut [u8]) -> nix::Result<(VnetHeader, usize)> {
         if !self.offload.header {
             let length = nix::unistd::read(&self.descriptor, &mut buffer[VNET_HEADER..])?;
@@ -57,10 +58,10 @@ impl TunQueue {
         Ok((header, length))
     }
 
-    /// Writes one whole packet.
+    /// Writes one packet without offloads.
     ///
     /// # Errors
-    /// The kernel's: there is no room, the link is down.
+    /// The kernel's queue is full, or the link is down.
     pub(crate) fn write(&self, packet: &[u8]) -> nix::Result<()> {
         if self.offload.header {
             let header = [0; VNET_HEADER];
@@ -71,10 +72,11 @@ impl TunQueue {
         Ok(())
     }
 
-    /// Writes the packet that `large` is, whose parts are in `octets`. It is a single one where the kernel takes no other.
+    /// Writes a coalesced packet whose pieces are in `octets`. If the device has no offloads, `large` always
+    /// holds a single packet.
     ///
     /// # Errors
-    /// As [`TunQueue::write`].
+    /// See [`TunQueue::write`].
     pub(crate) fn write_joined(&self, large: &Joined<'_>, octets: &[u8]) -> nix::Result<()> {
         if let Some(packet) = large.single() {
             return self.write(&octets[packet]);

@@ -18,44 +18,45 @@ use crate::dataplane::offload::vnet::VNET_HEADER;
 
 const LOG_TARGET: &str = "holdfast::io::tun::ring";
 
-/// Writes by one system call at most.
+/// Maximum writes per system call.
 const WRITES: usize = 64;
-/// Fewer are not worth it: what the ring costs by itself is what two system calls do.
+/// Minimum number of writes for which io_uring pays off. Its fixed overhead equals two system calls.
 pub(crate) const LEAST_WRITES: usize = 4;
-/// Calls after which the kernel is not asked again to take the rest.
+/// Maximum system calls for submitting one batch, after which the ring is considered broken.
 const ATTEMPTS: usize = 100;
-/// Parts of all packets of a call: what a batch of the coalescer has at most, and a header each.
+/// Maximum iovecs per system call: the coalescer's capacity, plus one header per write.
 const PARTS: usize = CAPACITY + WRITES;
 
 static SAID: Once = Once::new();
 
-/// Packets that are to be written to a queue with a header before each, and the ring by which they are.
+/// An io_uring with its pending writes, for a TUN queue that uses virtio-net headers.
 pub(crate) struct WriteRing {
     ring: IoUring,
     writes: Vec<Write>,
-    /// Where the parts of the packets are, in the caller's octets.
+    /// Ranges of the packets' pieces in the caller's buffer.
     places: Vec<Range<usize>>,
-    /// What the kernel reads; written anew before each call.
+    /// The iovecs for the kernel, rebuilt before each system call.
     vectors: Vec<iovec>,
     broken: bool,
 }
 
 struct Write {
     header: [u8; VNET_HEADER],
-    /// Its parts in `places`.
+    /// Range of this write's pieces in `places`.
     places: Range<usize>,
-    /// How many packets it stands for.
+    /// Number of packets coalesced into this write.
     packets: usize,
 }
 
 impl Write {
-    /// Where the vectors of the write with number `at` are: each before it has one more than places, for its header.
+    /// Returns the range of iovecs for the write at index `at`. Every write has one iovec per piece, and one
+    /// for its header.
     fn vectors(&self, at: usize) -> Range<usize> {
         self.places.start + at..self.places.end + at + 1
     }
 }
 
-/// What came of the writes: packets, large ones counted as those for which they stand.
+/// Numbers of packets that the kernel accepted and rejected. Each segment of a GSO packet is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Written {
     pub(crate) taken: u64,
@@ -70,7 +71,7 @@ impl std::ops::AddAssign for Written {
 }
 
 impl WriteRing {
-    /// `None` where the kernel has no io_uring or this process may not use it, which is said in the log once.
+    /// Creates the ring. Returns `None`, and logs this once, if io_uring is unsupported or forbidden.
     pub(crate) fn open() -> Option<Self> {
         Self::new()
             .inspect_err(|error| {
@@ -97,7 +98,8 @@ impl WriteRing {
         })
     }
 
-    /// Whether the kernel does not take such writes: this ring is of no use.
+    /// Returns whether the kernel cannot perform these writes through io_uring, which makes the ring
+    /// unusable.
     pub(crate) fn is_broken(&self) -> bool {
         self.broken
     }
@@ -107,7 +109,7 @@ impl WriteRing {
         self.writes.len() == WRITES || self.places.len() + large.packets > CAPACITY
     }
 
-    /// Adds a packet, whose parts are in the octets that [`WriteRing::write`] is given.
+    /// Adds a packet. Its pieces must be in the buffer that is later passed to [`WriteRing::write`].
     pub(crate) fn add(&mut self, large: &Joined<'_>) {
         let start = self.places.len();
         self.places.extend(large.pieces());
@@ -118,7 +120,7 @@ impl WriteRing {
         });
     }
 
-    /// Writes all that was added. `octets` are those in which their parts are.
+    /// Writes all added packets, whose pieces are in `octets`.
     pub(crate) fn write(&mut self, tun: &TunQueue, octets: &[u8]) -> Written {
         let mut written = Written::default();
         if self.writes.is_empty() {
@@ -126,7 +128,8 @@ impl WriteRing {
         }
         self.point(octets);
         let mut ended = [None; WRITES];
-        // What a broken ring was given and never took is still in it, and points to octets that are gone.
+        // Never submit a broken ring again. Its unsubmitted entries point to buffers that are no longer
+        // valid.
         if !self.broken {
             self.submit(tun);
             for entry in self.ring.completion() {
@@ -153,18 +156,18 @@ impl WriteRing {
         written
     }
 
-    /// Gives the kernel all writes and returns when each of them has ended, or will never begin.
+    /// Submits all writes. Returns when each of them has either completed or will never start.
     fn submit(&mut self, tun: &TunQueue) {
         let descriptor = types::Fd(tun.as_fd().as_raw_fd());
         let mut queue = self.ring.submission();
         for (at, write) in self.writes.iter().enumerate() {
             let own = &self.vectors[write.vectors(at)];
             let entry = opcode::Writev::new(descriptor, own.as_ptr(), own.len() as u32);
-            // Or the kernel would wait for room by itself.
+            // Without RWF_NOWAIT, io_uring would wait for buffer space.
             let entry = entry.rw_flags(libc::RWF_NOWAIT).build().user_data(at as u64);
-            // SAFETY: the vectors and what they point to, the caller's octets and the headers in `writes`, stay where they are until
-            // this function returns. It returns when no write is under way any more; one that the kernel has not taken by then is
-            // never given to it again.
+            // SAFETY: the iovecs and their targets (the caller's buffer and the headers in `writes`) do not
+            // move until this function returns. It returns only when no write is in progress. An entry that
+            // the kernel has not consumed by then is never submitted again.
             let pushed = unsafe { queue.push(&entry) };
             pushed.expect("the ring has room for as many as there may be");
         }
@@ -178,12 +181,13 @@ impl WriteRing {
                 return;
             }
             attempts += 1;
-            // A signal may end the call early, want of memory may stop it in the middle: the rest is given again.
+            // A signal or a memory shortage can end the call early. The loop then submits the remaining
+            // entries.
             let _ = self.ring.submit_and_wait(missing);
         }
     }
 
-    /// Points the vectors to headers and parts, one write behind the other.
+    /// Builds the iovecs for the header and the pieces of each write, in order.
     fn point(&mut self, octets: &[u8]) {
         self.vectors.clear();
         for write in &self.writes {
@@ -195,14 +199,14 @@ impl WriteRing {
     }
 }
 
-/// Writes one packet without the ring; whether the kernel took it.
+/// Writes one packet with writev(2) instead of the ring. Returns whether the kernel accepted it.
 fn write_alone(tun: &TunQueue, vectors: &[iovec]) -> bool {
-    // SAFETY: the vectors point to octets that live through the call.
+    // SAFETY: the iovecs point to memory that outlives the call.
     let result = unsafe { libc::writev(tun.as_fd().as_raw_fd(), vectors.as_ptr(), vectors.len() as _) };
     result >= 0
 }
 
-/// The kernel only reads what is written.
+/// Builds an iovec for a write. The pointer is mutable, but the kernel only reads from it.
 fn vector(data: &[u8]) -> iovec {
     iovec {
         iov_base: data.as_ptr().cast_mut().cast(),
@@ -237,7 +241,8 @@ mod tests {
         (TunQueue::new(tun, offload), core)
     }
 
-    /// Packets of no protocol that is coalesced, one octet longer each; and where they are.
+    /// Builds `count` packets of increasing length that cannot be coalesced. Returns their buffer and a
+    /// coalescer that holds them.
     fn packets(count: usize) -> (Vec<u8>, Coalescer) {
         let mut coalescer = Coalescer::new(true, true);
         let mut octets = Vec::new();
@@ -249,7 +254,7 @@ mod tests {
         (octets, coalescer)
     }
 
-    /// Writes so many packets by one ring, as often as needed.
+    /// Writes `count` packets through the ring, in as many batches as needed.
     fn write(ring: &mut WriteRing, tun: &TunQueue, count: usize) -> Written {
         let (mut octets, mut coalescer) = packets(count);
         let mut written = Written::default();
@@ -303,7 +308,7 @@ mod tests {
         assert_eq!(write(&mut ring, &tun, 5), Written { taken: 0, refused: 5 });
     }
 
-    /// The kernel refuses the ring itself from now on, as for want of memory.
+    /// Makes every submission fail, as it could when memory is short.
     #[test]
     fn a_ring_that_fails_for_good_costs_no_packet() {
         let ((tun, core), mut ring) = (pair(), ring());
@@ -324,7 +329,7 @@ mod tests {
         }
     }
 
-    /// A file that knows no write that does not wait, as TUN queues before Linux 6.4.
+    /// Uses a file that does not support RWF_NOWAIT, like TUN queues before Linux 6.4.
     #[test]
     fn what_the_ring_cannot_write_is_written_without() {
         let file = std::fs::File::options()

@@ -1,4 +1,4 @@
-//! What is joined, what ends a run, and that GSO takes apart what was joined into what it was.
+//! Tests which packets are coalesced, what ends a run, and that GSO reproduces the original packets.
 
 mod random;
 
@@ -10,13 +10,13 @@ use crate::samples::gso::segments;
 use crate::samples::packets::{A, B, Tcp, fix, payload, udp};
 use crate::samples::random::{flow, in_order, packets, step};
 
-/// Octets of an IPv4 and a TCP header without options, and where the TCP fields lie that tests change.
+/// Length of the IPv4 and TCP headers without options, and the offset of the TCP flags.
 const HEADERS: usize = 40;
 const FLAGS: usize = 33;
 
-/// What is written for `packets`: the header and the octets of each.
+/// Coalesces `packets`, and returns the virtio-net header and the bytes of each output packet.
 fn written_by(coalescer: &mut Coalescer, packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
-    // As in the receive buffers there is something else between the packets.
+    // Put other bytes between the packets, as in a real receive buffer.
     let mut octets = Vec::new();
     let mut places = Vec::new();
     for packet in packets {
@@ -46,7 +46,7 @@ fn written(packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
     written_by(&mut Coalescer::new(true, true), packets)
 }
 
-/// For how many packets each written one stands, after looking that GSO makes the same packets of them.
+/// Returns the number of segments in each output packet, after checking that GSO reproduces the input.
 fn joined(packets: &[Vec<u8>]) -> Vec<usize> {
     let runs: Vec<Vec<Vec<u8>>> = written(packets).iter().map(segments).collect();
     let (mut went_in, mut came_out) = (packets.to_vec(), runs.concat());
@@ -56,7 +56,7 @@ fn joined(packets: &[Vec<u8>]) -> Vec<usize> {
     runs.iter().map(Vec::len).collect()
 }
 
-/// Two segments that would be joined, the second changed by `change` and with right checksums.
+/// Builds two mergeable segments, then applies `change` to the second and fixes its checksums.
 fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
     let tcp = Tcp {
         v6,
@@ -204,7 +204,7 @@ fn headers_that_differ_end_a_run() {
     assert_eq!(joined(&pair(false, |packet| packet[FLAGS] ^= ACK)), [1, 1]);
 }
 
-/// They may be in use for what GSO does not know.
+/// The reserved bits may be used by an extension that GSO does not support.
 #[test]
 fn segments_with_reserved_bits_join_nothing() {
     let mut packets = Tcp::default().train(2);
@@ -215,7 +215,7 @@ fn segments_with_reserved_bits_join_nothing() {
     assert_eq!(joined(&packets), [1, 1]);
 }
 
-/// Flows other than that of `first` and than one another, with the same places in the table, a packet of each.
+/// Builds one packet each for `count` other flows that hash to the same bucket as `first`.
 fn others_in_its_places(first: Tcp, count: usize) -> Vec<Vec<u8>> {
     let packet = first.packet();
     let Form::Flow(layout) = form(&packet) else {
@@ -240,7 +240,7 @@ fn others_in_its_places(first: Tcp, count: usize) -> Vec<Vec<u8>> {
     others
 }
 
-/// As many flows as have room in the same places are each joined, one more ends the run of the first.
+/// All flows that fit into one hash bucket are coalesced. One more flow closes the oldest run.
 #[test]
 fn a_flow_in_the_place_of_another_ends_its_run() {
     let first = Tcp::default();
@@ -258,7 +258,7 @@ fn a_flow_in_the_place_of_another_ends_its_run() {
     assert_eq!(joined(&packets), [2, 1, 1, 1, 1, 1]);
 }
 
-/// A packet that cannot join its flow's run ends that one, also where other flows have places beside it.
+/// A packet that cannot join its flow's run closes that run, even if other flows share the bucket.
 #[test]
 fn a_run_in_a_place_beside_others_is_not_gone_by() {
     let first = Tcp::default();
@@ -373,7 +373,7 @@ fn the_identification_counts_up_or_stays_with_df() {
 
 #[test]
 fn a_wrong_checksum_joins_nothing_and_stays_wrong() {
-    // Of the payload, the TCP header and the IPv4 header.
+    // Corrupt the payload, the TCP header and the IPv4 header in turn.
     for octet in [60, 36, 10] {
         for (wrong, expected) in [(0, &[1, 2][..]), (1, &[1, 1, 1]), (2, &[2, 1])] {
             let mut packets = Tcp::default().train(3);
@@ -386,7 +386,7 @@ fn a_wrong_checksum_joins_nothing_and_stays_wrong() {
     }
 }
 
-/// Changes two octets that are summed up so that the checksum at `at` is the zero of `form`.
+/// Adjusts the word at `filler` so that the checksum at `at` becomes zero, written as `form` (0 or 0xffff).
 fn make_zero(packet: &mut [u8], filler: usize, at: usize, form: u16) {
     let filled = add(u32::from(word(packet, filler)), u32::from(word(packet, at))) as u16;
     packet[filler..filler + 2].copy_from_slice(&filled.to_be_bytes());
@@ -395,7 +395,7 @@ fn make_zero(packet: &mut [u8], filler: usize, at: usize, form: u16) {
     packet[at..at + 2].copy_from_slice(&form.to_be_bytes());
 }
 
-/// Two values stand for zero. GSO writes but one of them.
+/// One's-complement zero has two encodings, and GSO writes only one of them.
 #[test]
 fn a_checksum_that_gso_would_write_otherwise_joins_nothing() {
     for (form, expected) in [(0, &[2][..]), (0xffff, &[1, 1])] {

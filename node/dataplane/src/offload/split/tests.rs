@@ -65,7 +65,7 @@ fn every_kind_as_etherparse_writes_the_single_packets() {
 fn a_udp_checksum_of_zero_is_written_as_all_ones() {
     let mut flow = Flow::new(false, true, 4, 2);
     flow.payload = vec![0; 4];
-    // What makes the sum of the first datagram all ones is its checksum so far.
+    // Using the current checksum as payload makes the first datagram's sum all ones.
     let checksum = &flow.packets()[0][26..28];
     flow.payload[..2].copy_from_slice(checksum);
     let (header, packet) = flow.large();
@@ -137,7 +137,7 @@ proptest! {
         (ipv6, udp) in any::<(bool, bool)>(), ip_options in 0usize..11, tcp_options in 0usize..11, identification: u16, sequence: u32,
         flags: u8, payload in prop::collection::vec(any::<u8>(), 1..4000), segment in 1u16..1500,
     ) {
-        // A segment of one octet and a payload of thousands: enough to know, and slow.
+        // Limit the number of segments: thousands of tiny ones would only slow the test down.
         let segment = segment.max((payload.len() / 100) as u16 + 1);
         check(&Flow { ipv6, udp, ip_options, tcp_options, identification, sequence, flags, payload, segment });
     }
@@ -152,7 +152,7 @@ proptest! {
         let (header, mut packet) = flow.large();
         let mut octets = header.encode();
         for (at, octet) in changes {
-            // Half of the changes fall on the kernel's header.
+            // Half of the changes target the virtio-net header.
             let place = match at.checked_sub(60) {
                 Some(at) => octets.get_mut(at % 20),
                 None => packet.get_mut(at),

@@ -1,4 +1,4 @@
-//! Data messages of L2TPv3.
+//! Tests the classification of L2TPv3 data messages.
 
 use holdfast_protocol::v3::{Format, Transport};
 
@@ -7,10 +7,10 @@ use crate::samples::entries::{PEER_ID, format, pseudowire};
 use crate::{Encapsulation, downlink};
 
 const COOKIE: [u8; 4] = [0xc0; 4];
-/// What precedes the cookie of session 10, over UDP.
+/// The header bytes before the cookie, for session 10 over UDP.
 const LEAD: [u8; 8] = [0, 3, 0, 0, 0, 4, 0, 10];
 
-/// Session 10 has a cookie and sequence numbers upstream.
+/// Builds a fixture in which session 10 has a cookie and sequence numbers upstream.
 fn bench(transport: Transport) -> Bench {
     let (mut bench, mut entry, mut owner) = (Bench::new(), tunnel(4), session(4, 10, SUBSCRIBER));
     let receive = Format {

@@ -1,14 +1,14 @@
-//! A DHCPv6 client on a line of our own (RFC 8415 §18.2): has the far end delegate a prefix to us, and keeps it.
+//! DHCPv6 client for a site-to-site tunnel (RFC 8415 §18.2). It obtains and renews a delegated prefix.
 //!
-//! | state | says | goes on |
+//! | State | Sends | Next state |
 //! |---|---|---|
-//! | soliciting | Solicit with Rapid Commit | with a prefix in an Advertise to requesting, in a Reply to bound |
-//! | requesting | Request | with a prefix to bound; without one, or after ten tries, to soliciting |
-//! | bound | nothing | after T1 to renewing |
-//! | renewing | Renew, to the server that gave it | with the prefix to bound; after T2 to rebinding |
-//! | rebinding | Rebind, to any server | with the prefix to bound; at its end to soliciting |
+//! | soliciting | Solicit with Rapid Commit | requesting if an Advertise has a prefix; bound if a Reply has one |
+//! | requesting | Request | bound if the Reply has a prefix; soliciting if not, or after ten tries |
+//! | bound | nothing | renewing after T1 |
+//! | renewing | Renew, to the delegating server | bound if the Reply has a prefix; rebinding after T2 |
+//! | rebinding | Rebind, to any server | bound if the Reply has a prefix; soliciting when the prefix expires |
 //!
-//! After a takeover the prefix is known from the session's row and nothing else is, so a new owner begins by rebinding.
+//! The session's row stores only the prefix, so after a failover the new owner starts by rebinding.
 
 use std::time::Duration;
 
@@ -20,15 +20,15 @@ use super::{Association, Duid, message};
 use crate::entropy::Entropy;
 use crate::fnv1a;
 
-/// Requests without an answer before another server is looked for (RFC 8415 §7.6).
+/// Number of unanswered Requests after which the client solicits again (RFC 8415 §7.6).
 const REQUESTS_MAX: u32 = 10;
-/// How long a prefix counts whose lifetime is not known, after a takeover.
+/// The lifetime assumed for a prefix after a failover, when its real lifetime is unknown.
 const UNKNOWN_LIFE: Duration = Duration::from_secs(3600);
 
-/// See the module.
+/// The state machine of the DHCPv6 prefix delegation client.
 #[derive(Debug)]
 pub struct Client {
-    /// Tells our lines apart, which share one DUID.
+    /// The IAID. It distinguishes our site-to-site links, which share one DUID.
     association: [u8; 4],
     entropy: Entropy,
     state: State,
@@ -36,7 +36,7 @@ pub struct Client {
     /// When the first message of this exchange was sent.
     began: Duration,
     sent: u32,
-    /// Until the message is repeated.
+    /// The current retransmission timeout.
     wait: Duration,
     due: Duration,
     lease: Option<Lease>,
@@ -45,14 +45,14 @@ pub struct Client {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Soliciting,
-    /// Of this server.
+    /// Contains the DUID of the selected server.
     Requesting(Vec<u8>),
     Bound,
     Renewing,
     Rebinding,
 }
 
-/// What was delegated, until when.
+/// A delegated prefix with its server and deadlines.
 #[derive(Clone, Debug)]
 struct Lease {
     prefix: Ipv6Net,
@@ -63,7 +63,7 @@ struct Lease {
 }
 
 impl Client {
-    /// For the line to this site. `held`: what the row says that we have.
+    /// Starts the client for a site. `held` is the prefix already stored in the row.
     pub fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
         let lease = held.map(|prefix| Lease {
             prefix,
@@ -91,17 +91,17 @@ impl Client {
         client
     }
 
-    /// What is delegated to us.
+    /// Returns the currently delegated prefix.
     pub fn prefix(&self) -> Option<Ipv6Net> {
         self.lease.as_ref().map(|lease| lease.prefix)
     }
 
-    /// When [`Self::handle_timeout`] wants to be called.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Duration {
         self.due
     }
 
-    /// The message that is due, if one is; the prefix may have come to its end.
+    /// Returns the next message if one is due. The prefix may expire in this call.
     pub fn handle_timeout(&mut self, now: Duration, duid: Duid) -> Option<Vec<u8>> {
         if now < self.due {
             return None;
@@ -123,7 +123,7 @@ impl Client {
         Some(message)
     }
 
-    /// A message of the far end; whether we have another prefix now, or none.
+    /// Handles a server's message, and returns whether the delegated prefix changed or was lost.
     pub fn handle_message(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
         let before = self.prefix();
         if let Some(answer) = Answer::parse(octets, (self.transaction, self.association), duid) {
@@ -145,7 +145,7 @@ impl Client {
             (_, message::REPLY, None) => {
                 self.lease = None;
                 self.enter(now, State::Soliciting);
-                // Whoever has just said no is not asked again at once.
+                // Back off before soliciting a server that has just refused.
                 self.schedule(now);
             }
             _ => {}
@@ -170,14 +170,14 @@ impl Client {
         self.transaction = [a, b, c];
         (self.began, self.sent, self.wait) = (now, 0, Duration::ZERO);
         self.due = match (&state, &self.lease) {
-            // A second at least: a server may give lifetimes of nothing.
+            // Wait at least a second, because a server may send lifetimes of zero.
             (State::Bound, Some(lease)) => lease.renew.max(now + Duration::from_secs(1)),
             _ => now,
         };
         self.state = state;
     }
 
-    /// Doubles the wait for an answer, give or take a tenth (RFC 8415 §15).
+    /// Doubles the retransmission timeout and adds ±10 % jitter (RFC 8415 §15).
     fn schedule(&mut self, now: Duration) {
         let (first, longest) = match self.state {
             State::Soliciting => (1, 120),
@@ -222,7 +222,7 @@ impl Client {
     }
 }
 
-/// A prefix with its times in seconds.
+/// A prefix from a server, with T1, T2 and its lifetimes in seconds.
 #[derive(Clone, Copy, Debug)]
 struct Given {
     prefix: Ipv6Net,
@@ -232,7 +232,7 @@ struct Given {
     valid: u32,
 }
 
-/// A server's message that is for us.
+/// A server's message that matches our transaction ID and DUID.
 #[derive(Debug)]
 struct Answer<'a> {
     kind: u8,
@@ -312,7 +312,8 @@ mod tests {
         }
     }
 
-    /// Says what is due, hears our own server, and tells what kind of message it was.
+    /// Sends the next message to Holdfast's own server, handles the reply, and returns the type of the sent
+    /// message.
     fn turn(client: &mut Client, delegated: Option<Ipv6Net>) -> u8 {
         let now = client.poll_timeout();
         let said = client.handle_timeout(now, duid()).expect("it is due");
@@ -330,7 +331,7 @@ mod tests {
         let first_renewal = client.poll_timeout();
         assert!(first_renewal > START + Duration::from_secs(600));
         assert_eq!(turn(&mut client, Some(ours)), message::RENEW);
-        // From here on nobody answers.
+        // The server stops answering.
         let mut said = Vec::new();
         while client.prefix().is_some() {
             said.extend(

@@ -1,20 +1,23 @@
-//! A DHCPv6 server on one link (RFC 8415): prefix delegation and name servers. The other end is in [`client`].
+//! DHCPv6 server for one subscriber's link (RFC 8415): prefix delegation and DNS servers. The client is in
+//! [`client`].
 //!
 //! ```text
 //!  | message type | transaction id (3) |  then options:  | code (2) | length (2) | value |
 //! ```
 //!
-//! The server has no leases of its own. The session has one prefix for as long as it lasts, it stands in the session's row, and so
-//! every node of the cluster gives the same answers: to a Renew after a takeover as well. Hence the rules:
+//! The server stores no leases. A session has one prefix for its whole duration, stored in its row, so every
+//! node gives the same replies, even to a Renew after a failover. The server selects the first IA_PD that
+//! contains the session's prefix, or else the first IA_PD:
 //!
-//! | message | what the first IA_PD that names the session's prefix, or else the first, gets | what the others get |
+//! | Message | The selected IA_PD gets | Other IA_PDs get |
 //! |---|---|---|
 //! | Solicit, Request | the prefix | status NoPrefixAvail |
 //! | Renew, Rebind | the prefix | status NoBinding |
-//! | Release, Decline | nothing: the prefix stays the session's | nothing |
+//! | Release, Decline | nothing: the session keeps the prefix | nothing |
 //!
-//! A prefix in an IA_PD that is not the session's is taken back with lifetimes of zero. Addresses are not given (IA_NA, IA_TA:
-//! NoAddrsAvail); they are made by autoconfiguration. What a message must carry and must not is RFC 8415 §16.
+//! Any other prefix in a Renew or Rebind is revoked with lifetimes of zero. The server assigns no addresses
+//! (IA_NA, IA_TA: NoAddrsAvail), because subscribers use SLAAC. Messages are validated according to
+//! RFC 8415 §16.
 
 mod client;
 mod options;
@@ -28,11 +31,11 @@ use super::ra::{PREFERRED_S, VALID_S};
 
 pub use client::Client;
 
-/// Octets of an answer at most: what is left of the least MTU behind the IPv6 and UDP headers. Of more IAs than have room the
-/// last are not mentioned.
+/// Maximum size of a reply in bytes: the minimum IPv6 MTU less the IPv6 and UDP headers. IAs that do not fit
+/// are omitted.
 pub const ANSWER_MAX: usize = 1280 - 48;
 
-/// Octets of a client's identifier (RFC 8415 §11.1).
+/// Valid lengths of a client's DUID, in octets (RFC 8415 §11.1).
 const DUID_LENGTH: std::ops::RangeInclusive<usize> = 3..=130;
 
 mod message {
@@ -48,12 +51,12 @@ mod message {
     pub(super) const INFORMATION_REQUEST: u8 = 11;
 }
 
-/// The identifier of the server: a UUID (RFC 6355).
+/// This side's DHCPv6 identifier, a DUID-UUID (RFC 6355).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Duid([u8; 18]);
 
 impl Duid {
-    /// That of all nodes of a cluster, from its id.
+    /// Derives the DUID from the cluster ID, so that all nodes use the same one.
     pub fn of_cluster(id: &str) -> Self {
         let digest = ring::digest::digest(&ring::digest::SHA256, id.as_bytes());
         let mut duid = [0; 18];
@@ -63,25 +66,26 @@ impl Duid {
     }
 }
 
-/// What the server answers with.
+/// The values from which the server builds its replies for one session.
 #[derive(Clone, Copy, Debug)]
 pub struct Server<'a> {
-    /// Who it is.
+    /// The server's identifier.
     pub duid: Duid,
-    /// What the session delegates.
+    /// The prefix delegated to the subscriber.
     pub delegated: Option<Ipv6Net>,
     /// The prefix of the link.
     pub link: Option<Ipv6Net>,
-    /// Name servers.
+    /// DNS servers.
     pub dns: &'a [Ipv6Addr],
 }
 
-/// A message that gets no answer.
+/// Why a message is discarded without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discard {
-    /// It does not parse.
+    /// The message cannot be parsed.
     Malformed,
-    /// It is another server's, a server's, lacks or has an identifier that it must have or must not, or asks for nothing.
+    /// The message is for another server, comes from a server, lacks a required identifier, has a forbidden
+    /// one, or requests nothing.
     NotForUs,
 }
 
@@ -93,7 +97,7 @@ struct Association<'a> {
     options: Options<'a>,
 }
 
-/// A request, taken apart.
+/// A parsed client message.
 #[derive(Debug)]
 struct Request<'a> {
     kind: u8,
@@ -103,10 +107,10 @@ struct Request<'a> {
     options: Options<'a>,
 }
 
-/// The answer to a message of the subscriber.
+/// Builds the reply to a subscriber's message.
 ///
 /// # Errors
-/// It gets none.
+/// The message must be discarded without a reply.
 pub fn answer(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discard> {
     let request = Request::parse(octets).ok_or(Discard::Malformed)?;
     request.check(server)?;
@@ -167,7 +171,7 @@ impl<'a> Request<'a> {
         (client && associations).then_some(request)
     }
 
-    /// RFC 8415 §16: who must name whom.
+    /// Checks the Client and Server Identifier options against the rules for the message type (RFC 8415 §16).
     fn check(&self, server: &Server<'_>) -> Result<(), Discard> {
         let ours = self.server == Some(&server.duid.0);
         let right = match self.kind {
@@ -191,7 +195,7 @@ impl<'a> Request<'a> {
             .filter_map(|(code, value)| Association::parse(code, value))
     }
 
-    /// Which of its IA_PDs gets the prefix.
+    /// Returns the IAID of the IA_PD that gets the prefix.
     fn chosen(&self, delegated: Ipv6Net) -> Option<[u8; 4]> {
         let mut prefixes = self.associations().filter(|ia| ia.code == code::IA_PD);
         let names = |ia: &Association<'_>| ia.prefixes().any(|prefix| prefix == delegated);
@@ -199,7 +203,8 @@ impl<'a> Request<'a> {
         prefixes.find(names).or(first).map(|ia| ia.id)
     }
 
-    /// Whether all addresses that the client has are of this link; `None` if it names none.
+    /// Returns whether all the client's addresses are on this link, or `None` if the message lists no
+    /// address.
     fn confirms(&self, link: Option<Ipv6Net>) -> Option<bool> {
         let mut any = false;
         let mut all = true;
@@ -212,7 +217,7 @@ impl<'a> Request<'a> {
 }
 
 impl<'a> Association<'a> {
-    /// `None` for another option, and for one that is malformed.
+    /// Returns `None` if the option is not an IA or is malformed.
     fn parse(code: u16, value: &'a [u8]) -> Option<Self> {
         let (id, rest) = value.split_first_chunk::<4>()?;
         let options = match code {
@@ -227,7 +232,7 @@ impl<'a> Association<'a> {
         })
     }
 
-    /// The prefixes that it names; a malformed one is passed over, for it is a hint at best.
+    /// Returns the prefixes in this IA. A malformed prefix is skipped, because it is only a hint.
     fn prefixes(self) -> impl Iterator<Item = Ipv6Net> + use<'a> {
         let prefixes = self.options.all().filter(|(code, _)| *code == code::IA_PREFIX);
         prefixes.filter_map(|(_, value)| {
@@ -243,7 +248,7 @@ impl<'a> Association<'a> {
     }
 }
 
-/// Name servers, unless the client says what it wants and they are not among it.
+/// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
 fn name_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
     let wants = request.options.find(code::REQUESTED).is_none_or(|codes| {
         codes
@@ -256,7 +261,7 @@ fn name_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
     }
 }
 
-/// What each IA gets.
+/// Adds an IA to the reply for each IA in the request.
 fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
     let mut chosen = server.delegated.and_then(|delegated| request.chosen(delegated));
     let renews = matches!(request.kind, message::RENEW | message::REBIND);
@@ -268,7 +273,7 @@ fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
             }
             options::put_status(&mut value, status::NO_ADDRESSES);
         } else if let Some(delegated) = server.delegated.filter(|_| chosen == Some(ia.id)) {
-            // Two of the same id are one.
+            // If two IAs have the same IAID, only the first gets the prefix.
             chosen = None;
             for lifetime in [PREFERRED_S / 2, PREFERRED_S / 5 * 4] {
                 value.extend_from_slice(&lifetime.to_be_bytes());
@@ -294,9 +299,10 @@ fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
     }
 }
 
-/// Prefixes that the client believes to have, and has not. In what is only asked for they are hints, and ignored.
+/// Revokes the prefixes that the client renews but does not own, with lifetimes of zero. In a Solicit or
+/// Request, such prefixes are only hints and are ignored.
 fn take_back(value: &mut Vec<u8>, ia: Association<'_>, keeps: Option<Ipv6Net>, renews: bool) {
-    /// Of one IA; a client has a few.
+    /// Maximum per IA. A client has only a few prefixes.
     const TAKEN_BACK_MAX: usize = 8;
     let others = ia.prefixes().filter(|prefix| Some(*prefix) != keeps);
     for prefix in others.take(if renews { TAKEN_BACK_MAX } else { 0 }) {

@@ -1,4 +1,4 @@
-//! The options of a message (RFC 8415 §21): code, length, value.
+//! Parses and encodes DHCPv6 options (RFC 8415 §21).
 
 use ipnet::Ipv6Net;
 
@@ -17,10 +17,10 @@ pub(super) mod code {
     pub(in super::super) const NAME_SERVERS: u16 = 23;
     pub(in super::super) const IA_PD: u16 = 25;
     pub(in super::super) const IA_PREFIX: u16 = 26;
-    /// SOL_MAX_RT, which every client has to ask for (RFC 8415 §21.24).
+    /// Every client must request this option (RFC 8415 §21.24).
     pub(in super::super) const SOLICIT_PACE: u16 = 82;
 
-    /// Whether it is an identity association.
+    /// Returns whether the option is an identity association.
     pub(in super::super) const fn is_association(code: u16) -> bool {
         matches!(code, IA_NA | IA_TA | IA_PD)
     }
@@ -35,12 +35,12 @@ pub(super) mod status {
     pub(in super::super) const NO_PREFIX: u16 = 6;
 }
 
-/// Options that fill a field to its end.
+/// A validated sequence of options.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options<'a>(&'a [u8]);
 
 impl<'a> Options<'a> {
-    /// `None` if they do not fit.
+    /// Returns `None` unless the options fill `octets` exactly.
     pub(super) fn parse(octets: &'a [u8]) -> Option<Self> {
         let mut rest = octets;
         while !rest.is_empty() {
@@ -49,7 +49,7 @@ impl<'a> Options<'a> {
         Some(Self(octets))
     }
 
-    /// All of them, in order.
+    /// Iterates over the code and value of each option.
     pub(super) fn all(self) -> impl Iterator<Item = (u16, &'a [u8])> + use<'a> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -59,7 +59,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    /// The first with this code.
+    /// Returns the value of the first option with this code.
     pub(super) fn find(self, code: u16) -> Option<&'a [u8]> {
         self.all()
             .find(|(found, _)| *found == code)
@@ -74,7 +74,7 @@ fn split(octets: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((u16::from_be_bytes([*a, *b]), value, behind))
 }
 
-/// A message that is being written.
+/// Builds a DHCPv6 message.
 #[derive(Debug)]
 pub(super) struct Writer(Vec<u8>);
 
@@ -107,12 +107,12 @@ fn put(to: &mut Vec<u8>, code: u16, value: &[u8]) {
     to.extend_from_slice(value);
 }
 
-/// A status without a text.
+/// Appends a Status Code option without a message text.
 pub(super) fn put_status(to: &mut Vec<u8>, status: u16) {
     put(to, code::STATUS, &status.to_be_bytes());
 }
 
-/// A prefix with its lifetimes in seconds.
+/// Appends an IA Prefix option. The lifetimes are in seconds.
 pub(super) fn put_prefix(to: &mut Vec<u8>, prefix: Ipv6Net, preferred: u32, valid: u32) {
     let mut value = Vec::with_capacity(25);
     value.extend_from_slice(&preferred.to_be_bytes());

@@ -56,10 +56,10 @@ fn request(kind: u8, options: &[&[u8]]) -> Vec<u8> {
     [&[kind, 0xa, 0xb, 0xc], &options.concat()[..]].concat()
 }
 
-/// What an IA got: its id, the prefixes with their preferred and valid lifetimes, the status.
+/// An IA in a reply: its ID, its prefixes with preferred and valid lifetimes, and its status.
 type Given = (u8, Vec<(String, u32, u32)>, Option<u16>);
 
-/// An answer, taken apart by hand.
+/// A reply, parsed independently of the code under test.
 #[derive(Debug, PartialEq, Eq)]
 struct Said {
     kind: u8,
@@ -83,7 +83,7 @@ impl Said {
         found.map(|(_, value)| &value[..])
     }
 
-    /// What each IA of this code got.
+    /// Returns the reply's IAs with this option code.
     fn associations(&self, code: u16) -> Vec<Given> {
         let all = self.options.iter().filter(|(other, _)| *other == code);
         all.map(|(_, value)| {
@@ -211,7 +211,7 @@ fn a_prefix_of_an_earlier_session_is_taken_back() {
         said.associations(code::IA_PD),
         [(7, vec![ours(), gone.clone()], None)]
     );
-    // And with nothing in its place.
+    // The prefix is also revoked if the session has no prefix to replace it.
     let none = Server {
         delegated: None,
         ..server(&[])

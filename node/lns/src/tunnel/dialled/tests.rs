@@ -1,4 +1,4 @@
-//! Our side as a LAC against the protocol's own LNS.
+//! Tests of outbound tunnels, with this side as the LAC and a `protocol` connection as the LNS.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ fn bring(session: u32) -> Bring {
     }
 }
 
-/// Both ends, and what the table has accepted of ours.
+/// Both ends of a tunnel, and the changes that the table has accepted from our end.
 struct Pair {
     ours: Tunnel,
     theirs: Option<Connection>,
@@ -74,11 +74,11 @@ struct Pair {
     rows: Vec<SessionRow>,
     removed: Vec<Reason>,
     not_brought: Vec<Caller>,
-    /// All that we sent, as it went.
+    /// All datagrams that we sent, concatenated.
     sent: Vec<u8>,
     /// The port from which the other LNS answers.
     port: u16,
-    /// The first row, with the `peer_window` that the table was told since.
+    /// The first row, with any later update of `peer_window`.
     row: TunnelRow,
 }
 
@@ -101,7 +101,7 @@ impl Pair {
         }
     }
 
-    /// Until nobody has anything to say; what the other LNS was told of calls.
+    /// Exchanges messages until both ends are idle. Returns the remote LNS's events.
     fn talk(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         loop {
@@ -229,7 +229,7 @@ fn a_tunnel_stalls_while_a_message_is_unacknowledged_and_keeps_its_sessions() {
     assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED_HALF_OPEN));
     pair.ours.bring(NOW, bring(1));
     pair.talk();
-    // Its acknowledgements are lost from here on.
+    // From here on, the peer's acknowledgements are lost.
     pair.port = 999;
     pair.ours.bring(NOW, bring(2));
     pair.talk();
@@ -492,7 +492,7 @@ fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
         (row.state(), row.site.as_deref()),
         (SessionState::Connected, Some(&site()))
     );
-    // A new owner goes on with it, and dials no other one.
+    // A new owner resumes the call and does not place a second one.
     let tunnel = TunnelRow {
         state: TunnelState::Established.into(),
         revision: 9,
@@ -516,7 +516,7 @@ fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
         .iter()
         .any(|command| matches!(command, Command::Propose(_)));
     assert!(is_first && !changes, "{commands:?}");
-    // The far end hangs up: the tunnel is of no use any more.
+    // The remote LNS clears the call, so the tunnel is closed.
     let call = id(40);
     pair.theirs()
         .close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3)))

@@ -10,13 +10,15 @@ use crate::config::{
     Version,
 };
 
-/// Octets of one digest.
+/// Length of one digest in bytes.
 pub(super) const DIGEST: usize = 16;
 
-/// Of what is told to others; a node that says another number is compared by a later version.
+/// The format version of the encoded digests. Digests in another format are ignored, and the newer release
+/// must do the comparison.
 const VERSION: u8 = 1;
 
-/// Digests of the parts of a configuration. They are told to certified members alone and never logged.
+/// Digests of the parts of a configuration. They are sent only to authenticated members, and are never
+/// logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Agreement {
     pub(super) pools: [u8; DIGEST],
@@ -25,7 +27,8 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Of a configuration. The order of pools and members does not matter; that of LACs does.
+    /// Computes the digests of a configuration. The order of LACs matters, but the order of pools and members
+    /// does not.
     pub fn of(config: &Config) -> Self {
         let mut pools: Vec<_> = config.pools.iter().map(pool_text).collect();
         pools.sort_unstable();
@@ -36,7 +39,7 @@ impl Agreement {
             .collect();
         members.sort_unstable();
         let limit = config.cluster.as_ref().map(|cluster| cluster.isolation_limit);
-        // Where nobody sets it, nobody has to know it: nodes of a version without it agree.
+        // Omit the default value, so that the digest matches that of a release without this key.
         if let Some(limit) = limit.filter(|limit| limit.as_secs() != ISOLATION_LIMIT_S) {
             members.push(format!("{limit:?}"));
         }
@@ -52,11 +55,11 @@ impl Agreement {
             subscribers.add(&user_text(user));
             subscribers.add_octets(user.password.expose());
         }
-        // Each only where it is set, so that a node of a version without these keys agrees.
+        // Include these keys only if they are set, so that the digest matches that of a release without them.
         if config.login != LoginConfig::default() {
             let mut login = config.login.clone();
             login.fixed_blocks.sort();
-            // A release without these keys agrees as long as they are not set.
+            // Remove unset keys that earlier releases do not have, so that the digests match.
             let text = format!("{login:?}").replace(", netmask_routes: None", "");
             subscribers.add(&text.replace(", fixed_blocks: [] }", " }"));
         }
@@ -90,7 +93,7 @@ impl Agreement {
         }
     }
 
-    /// As it is told to others.
+    /// Encodes the digests for other members.
     pub fn encode(&self) -> Vec<u8> {
         let mut octets = vec![VERSION];
         for digest in [&self.pools, &self.members, &self.subscribers] {
@@ -99,7 +102,7 @@ impl Agreement {
         octets
     }
 
-    /// As others told it; `None` if a version that is not known here did.
+    /// Decodes another member's digests. Returns `None` if the format is unknown.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (version, digests) = octets.split_first()?;
         let ([pools, members, subscribers], []) = digests.as_chunks::<DIGEST>() else {
@@ -113,8 +116,8 @@ impl Agreement {
     }
 }
 
-/// All of a pool that matters to the others: drained it may be at one node after the other. One without IPv6 says what a node of a
-/// version without IPv6 says of it: they agree.
+/// Returns the text that is hashed for a pool. It omits `drain`, which may be set on one node at a time. A
+/// pool without IPv6 has the same text as in releases without IPv6 support.
 fn pool_text(pool: &PoolConfig) -> String {
     let PoolConfig {
         name,
@@ -133,7 +136,8 @@ fn pool_text(pool: &PoolConfig) -> String {
     }
 }
 
-/// The keys from `line_percent_up` on count only where they are set, so that a node of a version without them agrees.
+/// Returns the text that is hashed for a policy. The keys from `line_percent_up` on are included only if they
+/// are set, to match releases without them.
 pub(super) fn policy_text(policy: &PolicyConfig) -> String {
     let text = format!("{policy:?}");
     match text.rsplit_once(", line_percent_up: ") {
@@ -144,7 +148,8 @@ pub(super) fn policy_text(policy: &PolicyConfig) -> String {
     }
 }
 
-/// All of a LAC profile but the secret, which `Debug` passes over, and the way there, which is each node's own.
+/// Returns the text that is hashed for a LAC profile. It omits the secret, which `Debug` redacts, and the
+/// path settings, which may differ per node.
 pub(super) fn lac_text(lac: &LacConfig) -> String {
     let LacConfig {
         name,
@@ -171,7 +176,7 @@ pub(super) fn lac_text(lac: &LacConfig) -> String {
         path_mtu: _,
         probe_interval: _,
     } = lac;
-    // Only where it is set, so that a node of a version without these keys agrees.
+    // Include these keys only if they are set, so that the digest matches that of a release without them.
     let is_default = *outgoing_calls && called_numbers.iter().map(|pattern| pattern.as_str()).eq(["*"]);
     let outgoing = match is_default {
         true => String::new(),
@@ -195,8 +200,8 @@ pub(super) fn lac_text(lac: &LacConfig) -> String {
     )
 }
 
-/// All of a user but the password, which `Debug` passes over. One with nothing that a node of the version before knows not says
-/// what that says.
+/// Returns the text that is hashed for a user, without the password, which `Debug` redacts. A user without
+/// newer keys has the same text as in earlier releases.
 fn user_text(user: &UserConfig) -> String {
     let UserConfig {
         name,
@@ -234,7 +239,8 @@ impl Debug for Agreement {
     }
 }
 
-/// Each part with its length, so that no two lists of parts look alike.
+/// Hashes a list of parts. Each part is prefixed with its length, so that different lists never produce the
+/// same input.
 struct Digest(Context);
 
 impl Digest {

@@ -1,7 +1,8 @@
-//! Decides what this node lacks, and whether another member should do its work. This module does no I/O.
+//! Detects what this node is missing (filters, RADIUS servers or RADIUS replies), and decides whether another
+//! member should take over its work. This module does no I/O.
 //!
-//! A node is unfit only while a healthy member lacks strictly less. That is a partial order, so some member always
-//! stays fit, and a fault that all members share moves nothing.
+//! A node is unfit only while a healthy member has a strict subset of its deficiencies. That is a partial
+//! order, so some member always stays fit, and a fault that all members share moves no groups.
 
 mod routes;
 #[cfg(test)]
@@ -18,45 +19,47 @@ use super::Lack;
 use crate::aaa::radius::client::Purpose;
 use crate::aaa::radius::client::reach::{GAP_MAX, REPLY_TIMEOUT, Reach, Service};
 
-/// A note describes its sender for this long.
+/// How long a member's fitness report is valid.
 const NOTE_LIFETIME: Duration = Duration::from_secs(3);
 /// How long this node's checks must have failed while those of another member succeeded. It exceeds [`GAP_MAX`], so
 /// that an outage for all nodes cannot hide between two replies.
 const PROOF: Duration = Duration::from_secs(6);
 const _: () = assert!(PROOF.as_millis() > GAP_MAX.as_millis());
-/// How long checks must succeed again, and how long a missing filter must be out of use.
+/// A deficiency ends when checks have succeeded for this long, or when no session has used the missing filter
+/// for this long.
 const RECOVERY: Duration = Duration::from_secs(10);
-/// How long another member must be better off. Members that share a fault report it within this time.
+/// How long another member must have fewer deficiencies before this node becomes unfit. Members that share a
+/// fault report it within this time.
 const SETTLE: Duration = Duration::from_secs(1);
-/// A node that still lacks something asks for no groups for this long after it was unfit.
+/// A node that still has a deficiency requests no groups for this long after it was unfit.
 const HOLD_DOWN: Duration = Duration::from_secs(60);
 
-/// What a member reports about itself.
+/// A member's report on its own fitness.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Note {
     pub lacks: BTreeSet<Lack>,
-    /// It should own no tunnel groups.
+    /// Whether the member should own no tunnel groups.
     pub is_unfit: bool,
-    /// It authenticates subscribers with RADIUS.
+    /// Whether the member authenticates subscribers with RADIUS.
     pub has_radius: bool,
-    /// The server groups for which it has an accounting server.
+    /// The server groups for which the member has an accounting server.
     pub accounts: BTreeSet<String>,
-    /// The services that all members should check.
+    /// The RADIUS services that the member suspects of an outage, and that all members should check.
     pub doubts: BTreeSet<Service>,
-    /// Its results for the services that are being checked.
+    /// The member's results for the services that are being checked.
     pub reach: Vec<(Service, Reach)>,
 }
 
-/// Another member, apart from its note.
+/// The state of another member, apart from its fitness report.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Peer {
-    /// It could take over tunnel groups now.
+    /// Whether the member could take over tunnel groups now.
     pub is_healthy: bool,
     pub is_witness: bool,
-    /// Its release sends no notes.
+    /// Whether the member runs an older release that sends no fitness reports.
     pub is_older: bool,
-    /// The digest that covers its filters differs from this node's.
+    /// Whether the configuration digest that covers the member's filters differs from this node's.
     pub may_have_other_filters: bool,
 }
 
@@ -72,7 +75,7 @@ pub struct View {
     /// The configuration was reloaded since the last assessment.
     pub is_reloaded: bool,
     pub missing_filters: BTreeSet<String>,
-    /// Of every configured service.
+    /// The reachability of every configured RADIUS service.
     pub reach: BTreeMap<Service, Reach>,
     /// All other members, including those that are down.
     pub peers: BTreeMap<NodeId, Peer>,
@@ -86,7 +89,7 @@ struct Outage {
     next_trial: Option<Duration>,
 }
 
-/// One node's knowledge and decisions.
+/// Decides this node's fitness from its own state and the other members' reports.
 #[derive(Debug, Default)]
 pub struct Assessor {
     /// The time and the inputs of the last assessment.
@@ -94,7 +97,7 @@ pub struct Assessor {
     view: View,
     started: Option<Duration>,
     own: Note,
-    /// The last note of each member, with its time of arrival.
+    /// The last report of each member, with its time of arrival.
     notes: BTreeMap<NodeId, (Duration, Note)>,
     outages: BTreeMap<Service, Outage>,
     /// When each missing filter was last in use.
@@ -113,7 +116,7 @@ impl Assessor {
         self.notes.insert(from, (now, note));
     }
 
-    /// Assesses this node, and returns its note.
+    /// Assesses this node and returns its fitness report.
     pub fn handle_view(&mut self, now: Duration, view: View) -> Note {
         self.started.get_or_insert(now);
         self.notes
@@ -132,7 +135,7 @@ impl Assessor {
         self.own.clone()
     }
 
-    /// The current note of a member or of this node.
+    /// Returns the unexpired report of a member or of this node.
     pub fn note_of(&self, node: NodeId) -> Option<&Note> {
         if node == self.view.me {
             return Some(&self.own);
@@ -141,14 +144,14 @@ impl Assessor {
         (self.now < *at + NOTE_LIFETIME).then_some(note)
     }
 
-    /// The members that should own no groups, possibly including this node.
+    /// Returns the members that should own no groups, possibly including this node.
     pub fn unfit(&self) -> BTreeSet<NodeId> {
         let all = self.notes.keys().copied().chain([self.view.me]);
         all.filter(|node| self.note_of(*node).is_some_and(|note| note.is_unfit))
             .collect()
     }
 
-    /// The services that this node or another member doubts.
+    /// Returns the services that this node or another member suspects of an outage.
     pub fn wanted_checks(&self) -> BTreeSet<Service> {
         let notes = self.serving().map(|(_, note)| note).chain([&self.own]);
         notes
@@ -162,7 +165,8 @@ impl Assessor {
         self.is_outranked(Lack::affects_forwarding)
     }
 
-    /// Whether this node must not ask for groups: another member is better off, or may be absent only briefly.
+    /// Returns whether this node must not request groups, because a member with fewer deficiencies is
+    /// available or may be absent only briefly.
     pub fn is_held_down(&self) -> bool {
         let was_unfit = self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN);
         self.outranked_since.is_some() || (was_unfit && self.own.lacks.iter().any(Lack::affects_tunnels))
@@ -173,12 +177,12 @@ impl Assessor {
         self.has_given_up_groups
     }
 
-    /// An operator wants this node to stay without groups.
+    /// Records an operator's drain, after which this node must stay without groups.
     pub fn handle_drain(&mut self) {
         self.has_given_up_groups = false;
     }
 
-    /// The current notes of the other members, except witnesses.
+    /// Returns the unexpired reports of the other members, except witnesses.
     fn serving(&self) -> impl Iterator<Item = (NodeId, &Note)> {
         let peers = self.view.peers.iter().filter(|(_, peer)| !peer.is_witness);
         peers.filter_map(|(node, _)| Some((*node, self.note_of(*node)?)))
@@ -248,7 +252,8 @@ impl Assessor {
             .retain(|node| !view.has_radius && view.peers.contains_key(node));
     }
 
-    /// A rolling change from local users to RADIUS, or back, is no fault.
+    /// Returns whether this node is missing the RADIUS servers that other members have. A rolling change from
+    /// local users to RADIUS, or back, is not a fault.
     fn lacks_radius(&self) -> bool {
         let is_unexpected = |node| !self.were_without_radius.contains(&node);
         let can_authenticate = self.view.has_radius || (self.had_radius && self.view.has_local_users);
@@ -295,7 +300,8 @@ impl Assessor {
         }
     }
 
-    /// Whether a healthy member lacks strictly less than this node, among the things that `matters` selects.
+    /// Returns whether a healthy member has a strict subset of this node's deficiencies, among those that
+    /// `matters` selects.
     fn is_outranked(&self, matters: fn(&Lack) -> bool) -> bool {
         let own = || self.own.lacks.iter().filter(|lack| matters(lack));
         let mut healthy = self.view.peers.iter().filter(|(_, peer)| peer.is_healthy);
@@ -341,7 +347,8 @@ impl Note {
             .map(|(_, reach)| reach)
     }
 
-    /// Whether the sender has what another node lacks. It may be without it and not miss it.
+    /// Returns whether the sender has what another node is missing. Not reporting the deficiency is not
+    /// enough, because the sender may simply not need the resource.
     fn has(&self, lack: &Lack) -> bool {
         !self.lacks.contains(lack)
             && match lack {

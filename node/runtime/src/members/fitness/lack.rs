@@ -1,4 +1,5 @@
-//! The things that a node can lack, and how operators are told about them.
+//! The deficiencies that a node can have (a missing filter, missing or unreachable RADIUS servers), and their
+//! warning texts.
 
 use std::fmt::Display;
 
@@ -11,23 +12,23 @@ use crate::logging::Escaped;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Lack {
-    /// A filter that sessions use.
+    /// A filter that sessions use is not configured.
     Filter { name: String },
-    /// Any RADIUS server for logins.
+    /// No RADIUS server for logins is configured.
     Radius,
-    /// Replies to Access-Requests, which another member gets.
+    /// Access-Requests get no replies, although those of another member do.
     AccessReplies { group: String },
-    /// Replies to Accounting-Requests, which another member gets.
+    /// Accounting-Requests get no replies, although those of another member do.
     AccountingReplies { group: String },
-    /// The servers for pending records that no other member can send on this node's behalf.
+    /// The servers for pending records are not configured, and no other member can send these records.
     AccountingServers { group: String },
-    /// Something that only a later release knows.
+    /// A deficiency that a later release has defined.
     #[serde(other)]
     Unknown,
 }
 
 impl Lack {
-    /// The codes of the conditions that a node can have itself.
+    /// The warning codes for a node's own deficiencies.
     pub const CODES: [Code; 3] = [Code::FilterMissing, Code::RadiusMissing, Code::RadiusUnreachable];
 
     /// Whether another owner would serve the node's tunnels better.
@@ -49,7 +50,7 @@ impl Lack {
         }
     }
 
-    /// The same as [`Self::text`], with its code.
+    /// Returns the warning, which consists of the code and [`Self::text`].
     pub fn condition(&self, who: impl Display) -> Condition {
         let subject = match self {
             Self::Filter { name } => name.clone(),
@@ -62,7 +63,7 @@ impl Lack {
         self.code().about(subject, self.text(who))
     }
 
-    /// The cause, the effect and the remedy. `who` is "this node" or, for example, "node 2".
+    /// Describes the cause, the effect and the remedy. `who` is "this node" or, for example, "node 2".
     pub fn text(&self, who: impl Display) -> String {
         let check = "check its route to the servers, firewalls, its client entry on the servers and the shared secret";
         match self {

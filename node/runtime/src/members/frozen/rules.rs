@@ -1,7 +1,7 @@
 //! Decides when a frozen member exits, and when it gets its turn to be restarted. Neither needs a leader.
 //!
-//! A restarted member forwards nothing until there is a quorum again, although it sends probes. So one frozen member must
-//! stay until a member with a running table reports that it forwards.
+//! A restarted member forwards nothing until there is a quorum again, although it sends heartbeats. So one
+//! frozen member must stay until a member with a running table reports that it forwards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,26 +12,29 @@ use serde::{Deserialize, Serialize};
 
 /// A frozen member exits once a running member has forwarded for this long. That member may be about to hit the same fault.
 const EXIT_AFTER: Duration = Duration::from_secs(10);
-/// It gets its turn after this long, by which time the routers have the running member's routes.
+/// A frozen member may be restarted once a running member has forwarded for this long. By then the routers
+/// have the running member's routes.
 const TURN_AFTER: Duration = Duration::from_secs(3);
-/// A request for the turn is announced for this long first, so that members that ask together know of each other.
+/// A restart request is announced for this long before it is granted, so that members see each other's
+/// concurrent requests.
 const NOTICE: Duration = Duration::from_secs(3);
-/// A request that is not repeated, or a turn that is not used, lapses after this long.
+/// A restart request that is not repeated, or a permission that is not used, expires after this long.
 const LAPSE: Duration = Duration::from_secs(15);
-/// A frozen member that has stopped is expected back for this long. It is shorter than the chart's wait for a turn.
+/// How long to wait for a stopped frozen member to return. It is shorter than the Helm chart's wait for
+/// permission to restart.
 const RESTART: Duration = Duration::from_secs(60);
 
-/// How well a member forwards; better is greater.
+/// How well a member forwards. Better ranks compare as greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rank {
-    /// It is starting or isolated, or is a witness.
+    /// The member is starting or isolated, or is a witness.
     #[default]
     NotForwarding,
-    /// It is not announced, has a hung thread or has no route to the LACs.
+    /// The member announces no routes, has a hung thread or has no route to the LACs.
     Impaired,
-    /// It has no route to the core.
+    /// The member has no route to the core.
     Partial,
-    /// Nothing is wrong with its forwarding.
+    /// The member forwards without restrictions.
     Full,
 }
 
@@ -47,10 +50,10 @@ pub enum Turn {
 /// The state of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Other {
-    /// It is down, unreachable, stopping or still loading its table.
+    /// The member is down, unreachable, stopping or still loading its table.
     Absent,
     Frozen(Rank, Turn),
-    /// Its session table runs.
+    /// The member's session table is running.
     Running(Rank),
 }
 
@@ -59,7 +62,7 @@ pub enum Other {
 pub struct View {
     pub me: NodeId,
     pub rank: Rank,
-    /// Its isolation limit has passed.
+    /// Whether this member's isolation limit has expired.
     pub is_isolated: bool,
     /// All other members together are not a quorum, as in a pair.
     pub is_in_every_quorum: bool,
@@ -69,13 +72,13 @@ pub struct View {
 /// Why a frozen member exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It may not forward any more.
+    /// The isolation limit has expired, so the member must stop forwarding.
     Isolated,
     /// Another member forwards, and a restart may repair this one.
     Replaced,
 }
 
-/// See the module.
+/// The state machine that decides when a frozen member exits or may be restarted.
 #[derive(Debug, Default)]
 pub struct Freeze {
     view: Option<View>,
@@ -89,7 +92,7 @@ pub struct Freeze {
 }
 
 impl Freeze {
-    /// Takes the current state of the cluster, and says whether this member must exit.
+    /// Updates the view of the cluster. Returns a reason if this member must exit.
     pub fn handle_view(&mut self, now: Duration, view: View) -> Option<Exit> {
         let needed = view.rank.max(Rank::Impaired);
         let replaces = |other: &Other| matches!(other, Other::Running(rank) if *rank >= needed);
@@ -110,15 +113,15 @@ impl Freeze {
         (self.turn == Turn::NotWanted && self.is_replaced_for(EXIT_AFTER, now)).then_some(Exit::Replaced)
     }
 
-    /// For this member's notes.
+    /// Returns the state of this member's restart request, for its reports.
     pub fn turn(&self) -> Turn {
         self.turn
     }
 
-    /// Asks for the turn to be restarted.
+    /// Requests permission to be restarted.
     ///
     /// # Errors
-    /// What this member has to wait for.
+    /// The member must wait. The text gives the reason.
     pub fn take_turn(&mut self, now: Duration) -> Result<(), String> {
         self.last_asked = now;
         match self.turn {
@@ -142,7 +145,8 @@ impl Freeze {
         self.replaced_since.is_some_and(|since| now >= since + time)
     }
 
-    /// One member goes at a time, and the one that forwards best goes last.
+    /// Checks that no other member restarts first. Members restart one at a time, and the one that forwards
+    /// best restarts last.
     fn check_order(&self, now: Duration, view: &View) -> Result<(), String> {
         let goes_first = |node: NodeId, other: Other| match other {
             Other::Frozen(_, Turn::Taken) => true,
@@ -168,7 +172,7 @@ impl View {
         let others = || self.others.values();
         let has_stand_in =
             others().any(|other| matches!(other, Other::Frozen(rank, _) if *rank >= self.rank));
-        // Then the others cannot begin to forward, however long this member waits.
+        // If the quorum needs this member, the others cannot start forwarding, however long it waits.
         let is_awaited = self.is_in_every_quorum && others().all(|other| matches!(other, Other::Running(_)));
         if has_stand_in || is_awaited || self.rank == Rank::NotForwarding {
             return Ok(());
@@ -217,7 +221,8 @@ mod tests {
         }
     }
 
-    /// The second in which the first member exits, given the others in each second.
+    /// Returns the second in which the first member exits. `others` gives the other members' states for each
+    /// second.
     fn exits(others: impl Fn(u64) -> [Other; 2]) -> Option<u64> {
         let mut freeze = Freeze::default();
         (0..600).find(|second| {
@@ -228,7 +233,7 @@ mod tests {
         })
     }
 
-    /// The second in which the first member gets its turn, if all were frozen at first.
+    /// Returns the second in which the first member may restart, if all members were frozen at first.
     fn gets_turn(all: &[Other]) -> Option<u64> {
         let mut freeze = Freeze::default();
         freeze.handle_view(at(0), view(0, &vec![FROZEN; all.len()]));
@@ -305,7 +310,8 @@ mod tests {
         assert_eq!([0, 14, 15].map(exit), [None, None, Some(Exit::Replaced)]);
     }
 
-    /// Notes take a second, a restart takes five, and restarted members forward once two of them run.
+    /// Reports take a second to arrive, a restart takes five, and restarted members forward once two of them
+    /// run.
     #[test]
     fn whenever_three_members_ask_one_is_away_at_most_and_one_forwards() {
         for case in 0..1_000 {

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 
-/// A single stall can cost a node its groups this long before repeated stalls make it sick.
+/// Groups lost up to this long before the node became sick are attributed to the sickness. One stall can
+/// cause a failover, but only repeated stalls make a node sick.
 const LOST_BEFORE: Duration = Duration::from_secs(60);
-/// A node that falls sick again this soon after its return waits longer before the next one: from the first of these times up to the second.
+/// A node that becomes sick again within this time after a failback delays the next failback. `BACK_OFF`
+/// holds the minimum and maximum delay.
 const RELAPSE: Duration = Duration::from_secs(3_600);
 const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(960));
 
@@ -14,13 +16,14 @@ const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_
 pub(super) struct Comeback {
     /// When the node last owned groups.
     owned: Option<Duration>,
-    /// When the node was last not healthy, if it has been sick since it last owned groups while healthy.
+    /// When the node was last unhealthy. Set when it becomes sick, and cleared when it is healthy and owns
+    /// groups again.
     unwell: Option<Duration>,
-    /// The node has been without groups since it fell sick.
+    /// Whether the node has lost all its groups since it became sick.
     was_emptied: bool,
     /// An operator has drained the node, and has not given it groups since.
     pub(super) is_drained: bool,
-    /// When the node last had its groups back, and how much longer it waits the next time.
+    /// The time of the last failback, and the delay before the next one.
     back_off: Option<(Duration, Duration)>,
 }
 
@@ -47,7 +50,8 @@ impl Comeback {
         !self.is_drained && health == Health::Well && self.unwell.is_some_and(has_waited)
     }
 
-    /// A node that stalls only under load would otherwise lose and take its groups every minute.
+    /// Returns the backoff delay. Without it, a node that stalls only under load would lose and retake its
+    /// groups every minute.
     fn wait(&self, unwell: Duration) -> Duration {
         let relapse = self.back_off.filter(|(back, _)| unwell < *back + RELAPSE);
         relapse.map_or(Duration::ZERO, |(_, wait)| wait)

@@ -102,14 +102,14 @@ fn what_is_too_long_or_for_nobody_is_not_sent() {
     assert_eq!(node.count(Counter::PeersDatagramsDropped), 2);
 }
 
-/// A snapshot is on its way: what comes after it arrives before it.
+/// A short message that is sent after a snapshot arrives before it.
 #[test]
 fn a_long_message_does_not_keep_short_ones_waiting() {
     let world = World::new(2);
     let nodes = world.start_all();
     let long = Frame::Raft((0..100_000_000_u32).map(|n| (n >> 8) as u8).collect());
     let short = Frame::Raft(vec![1]);
-    // Copied before: nothing that takes long lies between these.
+    // Clone first, so that the three sends follow each other without delay.
     let (sent, another, sent_short) = (long.clone(), long.clone(), short.clone());
     let taken = [sent, another, sent_short].map(|frame| nodes[0].handle.send(NodeId::new(2), frame));
     assert_eq!(taken, [true, false, true], "one long message at a time");
@@ -161,7 +161,7 @@ fn one_of_three_dies_and_comes_back() {
     assert_eq!((downs(2), downs(3)), (0, 2));
 }
 
-/// The third member's process has stopped reading: it fills its own queue and nobody else's.
+/// The third member's process has stopped reading. Only its own send queue fills up.
 #[test]
 fn a_peer_that_does_not_read_is_bounded_and_dropped() {
     let world = World::new(3);
@@ -236,7 +236,7 @@ fn members_come_go_and_move_while_the_others_run() {
     });
     let boot = |node: &super::world::Running| node.handle.status()[0].connected;
     let before = boot(&nodes[0]);
-    // Where the second is dialled next; the stream that stands, and its datagrams, are not disturbed.
+    // The new address of member 2 affects neither its established connection nor its datagrams.
     let mut moved = world.members.clone();
     moved[1].address = MemberAddress::At(([127, 0, 0, 1], 1710).into());
     nodes[0].handle.set_members(&moved);
@@ -257,7 +257,7 @@ fn members_come_go_and_move_while_the_others_run() {
     wait("the third is a stranger", || {
         nodes[0].count(Counter::PeersRefusedNode) > 0
     });
-    // And again, as if nothing had been.
+    // A removed member can be added again.
     told(&world.members);
     wait("the third is back", || third.connected() == [1, 2]);
 }

@@ -18,7 +18,7 @@ use crate::peers::stream::{read, read_hello, write_hello};
 use crate::peers::tls::Identity;
 use crate::peers::{Frame, credentials};
 
-/// Members 1 and 2, connected. The third never runs: strangers come from its address.
+/// Starts and connects members 1 and 2. Member 3 never runs, and the tests connect from its address.
 #[track_caller]
 fn first_two(world: &World) -> [Running; 2] {
     let nodes = [world.start(1, 1), world.start(2, 1)];
@@ -28,7 +28,7 @@ fn first_two(world: &World) -> [Running; 2] {
     nodes
 }
 
-/// Both still talk to each other.
+/// Asserts that members 1 and 2 still exchange frames and were never disconnected.
 #[track_caller]
 fn undisturbed(nodes: &[Running], mark: u8) {
     for (here, to) in [(0, 2), (1, 1)] {
@@ -50,7 +50,8 @@ fn undisturbed(nodes: &[Running], mark: u8) {
     }));
 }
 
-/// Dials with the certificate and says Hello as `node`; expects to be sent away, and counted there.
+/// Connects with the certificate and a Hello from `node`. Asserts that the connection is rejected and counted
+/// in `counter`.
 #[track_caller]
 fn refused(world: &World, first: &Running, node: u64, issued: &Issued, counter: Counter) {
     let before = first.count(counter);
@@ -73,7 +74,7 @@ fn certificates_that_are_not_enough() {
     let nodes = first_two(&world);
     let first = &nodes[0];
     let issue = |authority: &Authority, node| authority.issue(node, valid()).expect("a certificate");
-    // Of another CA, though it says all the right things.
+    // The right identity, signed by another CA.
     let impostor = Authority::new(CLUSTER, valid()).expect("a CA");
     refused(
         &world,
@@ -87,7 +88,7 @@ fn certificates_that_are_not_enough() {
         .issue(NodeId::new(3), expired())
         .expect("a certificate");
     refused(&world, first, 3, &old, Counter::PeersRefusedCertificate);
-    // No member; ourselves; another node's Hello.
+    // An unknown node, the acceptor's own ID, and a Hello that does not match the certificate.
     refused(
         &world,
         first,
@@ -138,7 +139,7 @@ fn garbage_before_and_inside_tls() {
     let mut tcp = TcpStream::connect(world.address(1)).expect("connected");
     tcp.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("written");
     tcp.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
-    // An alert, or nothing: the end comes either way.
+    // The connection closes, with or without a TLS alert.
     drop(tcp.read_to_end(&mut Vec::new()));
     wait("counted", || refusals() == 1);
     let issued = world
@@ -172,7 +173,7 @@ fn garbage_before_and_inside_tls() {
         });
         wait(what, || refusals() == number as u64 + 2);
     }
-    // A frame where the Hello belongs.
+    // A keepalive instead of the Hello.
     runtime().block_on(async {
         let mut tls = world.dial(3, &issued).await.expect("a handshake");
         tls.write_all(&[0; 4]).await.expect("written");
@@ -235,13 +236,13 @@ fn forged_replayed_and_late_datagrams() {
         first.count(Counter::PeersDatagramsRefused) == 3 && first.count(Counter::PeersDatagramsReplayed) == 1
     });
     assert_eq!(first.count(Counter::PeersDatagramsReceived), 1);
-    // With the stream the key is gone.
+    // The key is removed when the connection closes.
     let late = sealer.seal(b"late").expect("short");
     runtime.block_on(async { drop(tls) });
     wait("no longer heard", || !first.handle.status()[1].heard);
     send(&late);
     wait("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
-    // Nothing was ever answered.
+    // No datagram got a reply.
     socket
         .set_read_timeout(Some(Duration::from_millis(100)))
         .expect("set");
@@ -326,12 +327,12 @@ fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
         nodes[0].connected() == [2] && nodes[1].connected() == [1],
         "the others go on"
     );
-    // A new one in the same files.
+    // Write a new certificate to the same files.
     assert_eq!(nodes[2].handle.renew(&world.cluster(3)), Ok(true));
     wait("taken again", || {
         nodes.iter().all(|node| node.connected().len() == 2)
     });
-    // It outlives the process.
+    // The revocation survives a restart.
     drop(nodes);
     let again = world.start(1, 2);
     assert_eq!(again.handle.revoked(), [revocation]);
@@ -345,7 +346,7 @@ fn a_stolen_key_is_of_no_use_elsewhere() {
         .authority
         .issue(NodeId::new(3), valid())
         .expect("a certificate");
-    // The host of node 2 has been broken into, and shows what it found of node 3.
+    // The compromised host of node 2 presents the certificate of node 3.
     let refused_before = nodes[0].count(Counter::PeersRefusedNode);
     runtime().block_on(async {
         let mut stream = world.dial(2, &stolen).await.expect("the certificate is good");

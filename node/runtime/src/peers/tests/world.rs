@@ -26,12 +26,12 @@ use crate::metrics::{Counter, Metrics};
 pub const CLUSTER: &str = "c-1";
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a member heard.
+/// A recorded call of [`PeerEvents`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     Frame(u64, Frame),
     Datagram(u64, Vec<u8>),
-    /// Node and boot.
+    /// The node ID and the boot ID.
     Up(u64, u64),
     Down(u64, bool),
     Superseded(u64),
@@ -81,7 +81,6 @@ impl Heard {
     }
 }
 
-/// A member that runs.
 pub struct Running {
     pub handle: PeersHandle,
     pub heard: Heard,
@@ -89,7 +88,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// To whom it can send.
+    /// Returns the members to which this member can send.
     pub fn connected(&self) -> Vec<u64> {
         self.handle.connected().into_iter().map(NodeId::get).collect()
     }
@@ -153,7 +152,7 @@ impl World {
         }
     }
 
-    /// `[cluster]` of a node, its files freshly made.
+    /// Writes new credentials for a node, and returns its `[cluster]` section.
     pub fn cluster(&self, node: u64) -> ClusterConfig {
         let issued = self
             .authority
@@ -182,7 +181,7 @@ impl World {
         config
     }
 
-    /// Starts a member; `boot` tells its processes apart.
+    /// Starts a member with the boot ID `boot`.
     pub fn start(&self, node: u64, boot: u64) -> Running {
         let metrics = Arc::new(Metrics::default());
         let config = PeersConfig {
@@ -202,7 +201,7 @@ impl World {
         }
     }
 
-    /// Starts all of them, with boot 1, and waits until each has each.
+    /// Starts all members with boot ID 1, and waits until they are fully connected.
     pub fn start_all(&self) -> Vec<Running> {
         let running: Vec<_> = self
             .members
@@ -218,7 +217,7 @@ impl World {
         running
     }
 
-    /// Credentials that trust this cluster's CA and show this certificate.
+    /// Returns credentials that trust this cluster's CA and present `issued`.
     pub fn showing(&self, issued: &Issued) -> Credentials {
         let ca = CertificateDer::from_pem_slice(self.authority.issued().certificate.as_bytes()).expect("PEM");
         let anchor = webpki::anchor_from_trusted_cert(&ca).expect("a CA").to_owned();
@@ -233,7 +232,7 @@ impl World {
         Arc::new(Revoked::open(self.folder.path().join("none")).expect("there is no such file"))
     }
 
-    /// Dials member 1 from the address of `from`, showing a certificate.
+    /// Connects to member 1 from the address of member `from`, and presents `issued`.
     pub async fn dial(&self, from: u64, issued: &Issued) -> io::Result<TlsStream<TcpStream>> {
         let expected = Expected {
             own: identity(99),
@@ -249,7 +248,7 @@ impl World {
         TlsConnector::from(config).connect(name, tcp).await
     }
 
-    /// Takes streams in the place of a member.
+    /// Returns a TLS acceptor with which a test plays a member.
     pub fn acceptor(&self, issued: &Issued) -> TlsAcceptor {
         let expected = Expected {
             own: identity(99),

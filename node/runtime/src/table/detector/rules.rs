@@ -9,7 +9,8 @@ use holdfast_cluster::{NodeId, Replica, Timers, replica};
 
 use super::Own;
 
-/// With Raft slowed down to this failure timeout, its heartbeats still come often enough for a member whose timers are fixed.
+/// Upper limit for the failure timeout that paces Raft while members of an older release may be present.
+/// Their timers are fixed, so slower heartbeats would not be enough.
 const PACE_OF_OLDER_MEMBERS: Duration = Duration::from_millis(800);
 
 /// Counts the ticks for which a witness has been the leader.
@@ -64,7 +65,7 @@ pub fn assign_command(reassign: Reassign, term: u64) -> Assign {
     }
 }
 
-/// As the failure detector knows them.
+/// Converts the Raft membership for the failure detector.
 pub fn voting(group: &replica::Members) -> liveness::Members {
     let set = |ids: &[NodeId]| ids.iter().copied().collect();
     liveness::Members {

@@ -12,7 +12,7 @@ use super::{Directory, TunnelFacts};
 pub(super) type Dialled = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
 
 impl Directory {
-    /// A tunnel that we have opened, or are opening, to this endpoint, which has fewer than `most` calls.
+    /// Finds a half-open or established outbound tunnel to this endpoint with fewer than `most` calls.
     pub fn dialled(
         &self,
         name: &str,
@@ -28,7 +28,8 @@ impl Directory {
         free.next().map(|(tunnel, _)| *tunnel)
     }
 
-    /// All tunnels that we have opened, or are opening, by this name, with their endpoints.
+    /// Returns the half-open and established outbound tunnels of a `[[forward]]` or `[[site]]`, with their
+    /// endpoints.
     pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
         let known = self.lock_dialled();
         let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
@@ -68,7 +69,7 @@ impl Directory {
         }
     }
 
-    /// A call in a tunnel of ours begins or ends.
+    /// Increments or decrements the call count of an outbound tunnel.
     pub(super) fn count_brought(&self, tunnel: TunnelId, more: bool) {
         let Some(facts) = self.tunnel(tunnel) else { return };
         let mut known = self.lock_dialled();

@@ -6,7 +6,7 @@ use holdfast_protocol::TunnelId;
 
 use super::Directory;
 
-/// A slot for a new tunnel on a shard, and the ID drawn for it. Dropping the reservation releases both.
+/// A slot for a new tunnel on a shard, and the tunnel's ID. Dropping the reservation releases both.
 #[derive(Debug)]
 pub struct TunnelReservation<'a> {
     directory: &'a Directory,
@@ -16,12 +16,11 @@ pub struct TunnelReservation<'a> {
 }
 
 impl TunnelReservation<'_> {
-    /// Which shard.
     pub fn shard(&self) -> usize {
         self.shard
     }
 
-    /// Takes an id for the tunnel; `false` if it is not free.
+    /// Reserves `id` for the tunnel. Returns `false` if the ID is not free.
     pub fn draw(&mut self, id: TunnelId, now_ms: u64) -> bool {
         let free = self.directory.ids.take(id, now_ms);
         if free {
@@ -30,7 +29,8 @@ impl TunnelReservation<'_> {
         free
     }
 
-    /// The tunnel has claimed its key: from now on its row, or its refusal, keeps the count.
+    /// Commits the reservation once the tunnel has claimed its peer key. The slot is then released when the
+    /// tunnel is closed or rejected.
     pub fn keep(mut self) {
         self.kept = true;
     }
@@ -48,7 +48,7 @@ impl Drop for TunnelReservation<'_> {
 }
 
 impl Directory {
-    /// A place for a new tunnel on the shard with the fewest.
+    /// Reserves a slot on the shard with the fewest tunnels.
     pub fn place(&self) -> TunnelReservation<'_> {
         let mut load = self.loads();
         let shard = (0..load.len()).min_by_key(|shard| load[*shard]).unwrap_or(0);

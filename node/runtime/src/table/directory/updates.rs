@@ -17,7 +17,8 @@ use crate::lns::tunnel::{dialled_endpoint, tie_breaker};
 use crate::lns::{ipsec, rows, v3};
 
 impl Directory {
-    /// Whether an established L2TPv2 tunnel is known as this row has it. Most changes concern only sequence numbers and messages.
+    /// Returns whether the entry of an established L2TPv2 tunnel already matches this row. Most changes
+    /// concern only sequence numbers and messages.
     pub(in crate::table) fn is_unchanged(&self, tunnel: TunnelId, row: &TunnelRow) -> bool {
         let local = row.local.as_ref().and_then(|address| address.to_std());
         let known = self.tunnels.get(&tunnel).zip(rows::peer(row));
@@ -27,7 +28,7 @@ impl Directory {
             })
     }
 
-    /// Takes the sequence numbers of a known tunnel from its row.
+    /// Updates a tunnel's sequence numbers from its row.
     pub(in crate::table) fn note_progress(&self, tunnel: TunnelId, row: &TunnelRow) {
         if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
             facts.progress = responder::progress(row);
@@ -38,7 +39,7 @@ impl Directory {
         self.onward.insert(session, (attempt, call));
     }
 
-    /// Forgets calls that are not there any more; who was carried by them.
+    /// Removes the outbound calls that no longer exist, and returns their switched sessions.
     pub(in crate::table) fn forget_calls(&self, is_there: impl Fn(SessionIds) -> bool) -> Vec<SessionIds> {
         self.passes.retain(&is_there);
         let known = self.onward.iter().map(|entry| (*entry.key(), entry.value().1));
@@ -49,13 +50,13 @@ impl Directory {
             .collect()
     }
 
-    /// Whether this was the call that carried it.
+    /// Unlinks `call` from a switched session. Returns whether it was the session's outbound call.
     pub(in crate::table) fn remove_onward(&self, session: SessionIds, call: SessionIds) -> bool {
         let removed = self.onward.remove_if(&session, |_, known| known.1 == call);
         removed.is_some()
     }
 
-    /// A tunnel's row as applied. Gives its state before.
+    /// Adds or updates a tunnel from its applied row, and returns its previous state.
     pub(in crate::table) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
         let (peer, initiator) = (rows::peer(row)?, row.initiator());
         let peer_tunnel = row.peer_tunnel_id;
@@ -63,7 +64,7 @@ impl Directory {
         let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
         let before = known.as_ref().map(|facts| facts.state);
         let key = (peer, peer_tunnel);
-        // Most changes are of what nobody asks for here: sequence numbers, messages.
+        // Most changes concern only sequence numbers and messages, and need no new entry.
         if known
             .as_ref()
             .is_some_and(|facts| facts.is_of(key, local, row.state()))
@@ -74,11 +75,11 @@ impl Directory {
         }
         let profile: Arc<str> = row.profile.as_str().into();
         match before {
-            // A closed tunnel from a snapshot or from the disk does not count.
+            // A closed tunnel from a snapshot or from the disk is not counted.
             None if row.state() == TunnelState::Closed => self.ids.note_taken(tunnel),
             None => {
                 self.ids.note_taken(tunnel);
-                // One that was claimed has its place already.
+                // A tunnel that was claimed on this node already has its shard slot.
                 if self.peers.get(&key).is_none_or(|known| known.tunnel != tunnel) {
                     let mut load = self.loads();
                     let shard = tunnel.shard(load.len());
@@ -130,7 +131,7 @@ impl Directory {
     }
 
     fn note_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
-        // The key is of use against repeated requests of a LAC.
+        // The key detects repeated SCCRQs, so outbound tunnels do not need it.
         if row.initiator() == Initiator::Local {
             return;
         }
@@ -143,7 +144,7 @@ impl Directory {
         }
     }
 
-    /// A tombstone is gone. Its id may be given again from this table time on, in milliseconds.
+    /// Removes a tunnel's tombstone. Its ID may be reused from the table time `free_from_ms`.
     pub(in crate::table) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
         self.undecodable.set((tunnel, None), None);
         self.ids.note_resting(tunnel, free_from_ms);
@@ -162,7 +163,8 @@ impl Directory {
         }
     }
 
-    /// Those that we have opened are nothing of a LAC's, whose profile may be called the same.
+    /// Updates the tunnel counts. An outbound tunnel is not counted for a LAC profile, even one with the same
+    /// name.
     fn tunnel_count_changed(&self, profile: &Arc<str>, initiator: Initiator, more: bool) {
         match more {
             true => self.tunnel_count.fetch_add(1, Relaxed),
@@ -183,7 +185,7 @@ impl Directory {
         facts.map(|mut facts| facts.row = row.clone()).is_some()
     }
 
-    /// A session's row as applied; gives what was known before.
+    /// Adds or updates a session, and returns its previous entry.
     pub(in crate::table) fn put_session(
         &self,
         session: SessionIds,
@@ -240,7 +242,7 @@ impl Directory {
         }
     }
 
-    /// A session is gone; gives what was known of it.
+    /// Removes a session, and returns its entry.
     pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
@@ -254,7 +256,8 @@ impl Directory {
         Some(*before)
     }
 
-    /// What a session that is gone, by this log entry, has sent and received here is kept for a while.
+    /// Keeps the local traffic counters of a session that the log entry `index` removed, until
+    /// [`Self::forget_departed`].
     pub(in crate::table) fn depart(&self, facts: &SessionFacts, index: u64) {
         let totals = facts.shared.totals();
         if totals.received_packets > 0 || totals.sent_packets > 0 {
@@ -264,13 +267,14 @@ impl Directory {
         }
     }
 
-    /// Forgets those that had gone by this log entry and for which `is_wanted` does not hold.
+    /// Drops the counters of sessions that were removed up to the log entry `index`, unless `is_wanted`
+    /// selects them.
     pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
         self.departed
             .retain(|name, gone| gone.index > index || is_wanted(name));
     }
 
-    /// The session holds this address no longer.
+    /// Removes an address from the index if this session holds it.
     pub(in crate::table) fn forget_address(&self, session: SessionIds, address: Option<Ipv4Addr>) {
         if let Some(address) = address {
             self.addresses.remove_if(&address, |_, holder| *holder == session);

@@ -16,7 +16,7 @@ use crate::dataplane::SessionShared;
 /// Sessions in one batch. The table's thread waits at most while one batch is copied.
 const BATCH: usize = 64;
 
-/// A session whose [totals](SessionShared::totals) are cheap to read now.
+/// A session whose [totals](SessionShared::totals) have been prefetched.
 #[derive(Debug)]
 pub struct Visited {
     pub ids: SessionIds,
@@ -34,7 +34,7 @@ impl Directory {
         }
     }
 
-    /// At most `most` sessions of the table that are meant, with their rows. Looks at all of them.
+    /// Scans the sessions, and returns up to `most` that match a predicate, with their rows.
     pub fn select(
         &self,
         most: usize,
@@ -48,7 +48,7 @@ impl Directory {
             .collect()
     }
 
-    /// Every session of the table. The table thread may have to wait for `look`.
+    /// Calls `look` for every session. The callback runs under a lock, and can block the table thread.
     pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionFacts)) {
         for entry in self.scan() {
             look(*entry.key(), entry.value());
@@ -76,7 +76,7 @@ impl Directory {
 
     fn copy(&self, ids: &[SessionIds]) -> Vec<Visited> {
         let found: Vec<_> = ids.iter().filter_map(|ids| self.sessions.get(ids)).collect();
-        // Cloning an `Arc` waits for all earlier loads.
+        // Prefetch first, because cloning an `Arc` waits for all earlier loads.
         for facts in &found {
             black_box((Arc::strong_count(&facts.row), Arc::strong_count(&facts.shared)));
         }

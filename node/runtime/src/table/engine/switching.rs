@@ -1,7 +1,8 @@
-//! Switched sessions: tells the owner of each leg what has happened to the other leg, whichever node owns that one.
+//! Notifies the owner of each leg of a switched session about changes of the other leg, which another node
+//! may own.
 //!
-//! The rows say which outbound call belongs to which session, so an actor that starts later reads the same from the
-//! table.
+//! The rows record which outbound call belongs to which session, so an actor that starts later reads the same
+//! state from the table.
 
 use std::sync::Arc;
 

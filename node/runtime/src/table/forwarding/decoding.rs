@@ -49,7 +49,8 @@ impl Forwarding {
         }
     }
 
-    /// Also publishes the expiry date. Returns whether the result differs from the last one.
+    /// Checks that a session's row can be decoded, and publishes its expiry date. Returns whether the result
+    /// of the check has changed.
     pub(super) fn check_session(
         &mut self,
         ids: SessionIds,

@@ -1,4 +1,4 @@
-//! The part of [`Forwarding`] that follows Ethernet pseudowires.
+//! The part of [`Forwarding`] that handles Ethernet pseudowires.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ impl Forwarding {
         }
     }
 
-    /// Must come before the session's own update, so that no packet thread takes the session for one with PPP.
+    /// Adds or updates a pseudowire. This must precede the session's own update, so that no packet thread
+    /// treats it as a PPP session.
     pub(super) fn put_circuit(&mut self, ids: SessionIds, row: &SessionRow) {
         let Some(circuit) = row.ethernet() else { return };
         let stations = self.directory.circuits().put(ids, &circuit, row.is_open());
@@ -73,7 +74,7 @@ impl Forwarding {
         }
     }
 
-    /// Follows the row of an L2TPv3 tunnel, whose state was `before`.
+    /// Updates the pseudowire index for an L2TPv3 tunnel whose previous state was `before`.
     pub(super) fn follow_carrier(
         &self,
         id: TunnelId,

@@ -1,4 +1,5 @@
-//! Feeds [`crate::table::netmasks`], and updates the sessions whose routes it changes.
+//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::netmasks`]), and updates the
+//! sessions whose routes it changes.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

@@ -1,4 +1,5 @@
-//! Derives everything from a whole table: when the process starts, and when a snapshot has replaced the table.
+//! Rebuilds the forwarding state from the whole session table, when the process starts and when a snapshot
+//! has replaced the table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::lns::rows;
 const BATCH: usize = 64;
 
 impl Forwarding {
-    /// Derives everything from the table: data flows before any actor is born.
+    /// Derives all state from the table, so that packets are forwarded before any actor has started.
     pub fn rebuild(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         self.change_holders(|holders, applied| {
@@ -41,7 +42,7 @@ impl Forwarding {
         while self.settle_netmasks(table) {}
     }
 
-    /// Another table has taken the place of the one that was followed so far.
+    /// Rebuilds all state after a snapshot has replaced the table.
     pub fn replace(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         // The new rows may hold blocks that another node has reserved meanwhile.
@@ -64,7 +65,7 @@ impl Forwarding {
             {
                 self.count_half_open(Some(facts.state), TunnelState::Closed, facts.peer.ip());
             }
-            // The new table says which IDs are in hold-down.
+            // `rebuild` takes the IDs that are in hold-down from the new table.
             self.remove_tunnel(tunnel, 0);
         }
         self.forget_undecodable(table);
@@ -92,7 +93,8 @@ impl Forwarding {
         (tunnels, sessions)
     }
 
-    /// Goes by address, because the pools and the kernel's tries fill several times faster in that order.
+    /// Loads the sessions sorted by address, because the pools and the kernel's tries fill several times
+    /// faster in that order.
     fn put_sessions(&mut self, table: &Table) {
         let mut sessions = Vec::with_capacity(table.session_count());
         for (id, tunnel) in table.tunnels() {

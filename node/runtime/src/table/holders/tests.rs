@@ -37,12 +37,13 @@ fn holders() -> Holders {
     holders
 }
 
-/// What is attached at the time of an entry, if the other node has applied `applied`.
+/// Returns the sessions that attach at the time of entry `index`, if the other node has applied entry
+/// `applied`.
 fn attached(holders: &mut Holders, index: u64, applied: u64) -> Vec<SessionIds> {
     holders.take_attached(at(index).at, PATIENCE, |_, wanted| applied >= wanted)
 }
 
-/// Group 2 has come to this node in entry 5.
+/// Returns a state in which group 2 moved to this node in entry 5.
 fn taken_over() -> Holders {
     let mut holders = holders();
     holders.put(at(2), ids(2), vlan(7), 1);

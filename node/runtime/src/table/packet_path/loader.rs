@@ -7,10 +7,10 @@ use std::thread::JoinHandle;
 
 /// Updates per message. Waking the thread for each would cost more than it saves.
 const BATCH: usize = 256;
-/// Batches that may wait. The sender blocks at the limit.
+/// Maximum queued batches. The sender blocks at the limit.
 const WAITING_MAX: usize = 64;
 
-/// See the module.
+/// Passes updates in batches to a worker thread.
 #[derive(Debug)]
 pub(super) struct Loader<T> {
     batch: RefCell<Vec<T>>,

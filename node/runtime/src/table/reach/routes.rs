@@ -22,7 +22,7 @@ use crate::table::ipsec_holder::HOLDER_GROUP;
 
 const LOG_TARGET: &str = "holdfast::table::reach::routes";
 
-/// A restored link is noticed after this long.
+/// How often the thread checks whether a link has been restored.
 const POLL: Duration = Duration::from_millis(50);
 /// With more routes than this, the routers need tenths of a second to follow a failover.
 const ADVISED_MAX: usize = 16_384;
@@ -43,7 +43,7 @@ pub(super) fn run(
         let networks = presence.and_then(|_| routes.announcement(&changed));
         let outside = &routes.outside;
         directory.set_outside(outside.networks());
-        // First, so that traffic that an announcement attracts finds its route.
+        // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
             kernel.update(changed, |net| {
                 outside.wholes().contains(net) || outside.group_of(*net).is_some()
@@ -95,7 +95,7 @@ impl Routes {
 
     fn configure(&mut self, pools: PoolNetworks) {
         self.outside.configure(&pools.all, &pools.blocks);
-        // A block has no slices, because its addresses do not follow the groups.
+        // A block has no slices, because its addresses are not allocated by tunnel group.
         let former = self.outside.wholes() - &pools.blocks.iter().chain(&pools.all).copied().collect();
         self.slices = Slices::new(pools.all.into_iter().chain(former).collect(), pools.units);
         (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);
@@ -126,7 +126,7 @@ impl Routes {
         }
     }
 
-    /// `None` if nothing has changed since the last call.
+    /// Returns the networks to announce, or `None` if nothing has changed since the last call.
     fn announcement(&mut self, changed: &[IpNet]) -> Option<Networks> {
         if !std::mem::take(&mut self.are_slices_changed) && changed.is_empty() {
             return None;

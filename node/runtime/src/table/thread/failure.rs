@@ -1,4 +1,5 @@
-//! What the table thread does after a panic or an error. The table may be half changed, so nothing reads or changes it again.
+//! Freezes or stops the table thread after a panic or an error. The table may be half changed, so nothing
+//! reads or changes it again.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::table::handle::Request;
 const FROZEN_ROUND: Duration = Duration::from_millis(20);
 
 impl TableThread {
-    /// Runs the table, and freezes if it fails on a node that has other members. A node without any is better off with a
-    /// restart: it needs no quorum to resume, and the keeper forwards meanwhile.
+    /// Runs the table, and freezes if it fails on a node that has other members. A standalone node restarts
+    /// instead, because it needs no quorum to resume, and the keeper forwards meanwhile.
     pub(super) fn run_or_freeze(&mut self) -> Result<(), ReplicaError> {
         let outcome = panics::catch(|| self.run());
         let published = self.queues.published.clone();
@@ -46,7 +47,8 @@ impl TableThread {
         }
     }
 
-    /// The thread stays, because it holds the routes and the lock on the data directory, and watchdogs wait for its pulse.
+    /// Keeps the frozen thread running, because it holds the routes and the lock on the data directory, and
+    /// watchdogs monitor its progress.
     fn stay_frozen(&self, members: &Members) -> Result<(), ReplicaError> {
         members
             .fresh_until_ms

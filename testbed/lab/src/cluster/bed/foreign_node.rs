@@ -14,22 +14,22 @@ use crate::namespace::Namespace;
 use crate::node_config;
 use crate::process::ProcessGroup;
 
-/// The number, on the network between the nodes, of the place for strangers.
+/// Host number of the non-member namespace on the cluster network.
 const STRANGERS_ADDRESS: u8 = 250;
 
-/// Where strangers are.
+/// A host on the cluster network that is not a member.
 #[derive(Debug)]
 pub(super) struct Outside {
     stranger: Option<ProcessGroup>,
-    /// How many there were.
+    /// Number of foreign nodes started so far.
     serial: u32,
     namespace: Namespace,
 }
 
 impl Bed {
-    /// Starts a node of another cluster that says it is `number`, and that takes our nodes for the other members of its own.
+    /// Starts a node of another cluster, with the ID `number` and this lab's nodes as its configured peers.
     ///
-    /// Returns the folder of that cluster's certificates.
+    /// Returns the directory of that cluster's certificates.
     pub fn invite_stranger(&mut self, number: u8) -> Result<PathBuf> {
         let common = self.common.clone();
         let mut members: BTreeMap<u8, Ipv4Addr> =
@@ -69,7 +69,7 @@ impl Bed {
         }
     }
 
-    /// Does something where a stranger would be.
+    /// Runs `work` in the namespace of the non-member host.
     pub fn beside(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
         Ok(self.outside()?.namespace.enter(work)??)
     }

@@ -8,7 +8,7 @@ use crate::namespace::Namespace;
 use crate::topology::Veth;
 
 impl Bed {
-    /// A namespace with its links for one more node, and the node, not started.
+    /// Creates the namespace, links and configuration of a node, without starting it.
     pub(super) fn add_node(&mut self, id: u8, sections: &str, witness: bool) -> Result<()> {
         let namespace = host(&format!("n{id}"))?;
         for (router, number) in self.routers.iter().zip(1..) {
@@ -38,7 +38,8 @@ impl Bed {
         Ok(())
     }
 
-    /// Joins the nodes by links of their own. The [`Mesh`] copies each packet in user space, which would distort a benchmark.
+    /// Connects the nodes with direct veth pairs. The [`Mesh`] copies each packet in user space, which would
+    /// distort a benchmark.
     pub fn bypass_mesh(&self) -> Result<()> {
         for (a, left) in &self.nodes {
             for (b, right) in self.nodes.range(a + 1..) {
@@ -56,7 +57,7 @@ impl Bed {
         Ok(())
     }
 
-    /// Takes a node, dead or alive, and its links away.
+    /// Removes a node, running or not, and its links.
     pub fn remove_node(&mut self, id: u8) -> Result<()> {
         for router in &self.routers {
             router.namespace.ip(&format!("link del n{id}"))?;
@@ -69,7 +70,7 @@ impl Bed {
     }
 }
 
-/// The LACs and the core with their routers.
+/// Connects the LAC and core namespaces to their routers.
 pub(super) fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Namespace) -> Result<()> {
     link([(lac, "r1"), (r1, "lac")], ["10.10.0.2/24", "10.10.0.1/24"])?;
     link(
@@ -80,12 +81,12 @@ pub(super) fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Na
     lac.ip("route add default via 10.10.0.1")?;
     r1.ip("route add 10.10.0.0/16 via 10.10.0.2")?;
     core.ip("route add default via 10.20.0.1")?;
-    // Flows of a LAC by their ports, flows to a subscriber by his address.
+    // ECMP hashing: LAC flows by port, downstream flows by address.
     r1.sysctl("ipv4/fib_multipath_hash_policy", 1)?;
     Ok(r2.sysctl("ipv4/fib_multipath_hash_policy", 0)?)
 }
 
-/// Each router knows the other's side through it.
+/// Links the two routers and gives each a route to the other side.
 pub(super) fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
     link([(r1, "r2"), (r2, "r1")], ["10.30.0.1/24", "10.30.0.2/24"])?;
     r1.ip("route add default via 10.30.0.2")?;
@@ -93,7 +94,7 @@ pub(super) fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
     Ok(())
 }
 
-/// IPv6 between the core and its router; the nodes' links follow with the nodes.
+/// Configures IPv6 between the core and its router. The nodes' links are configured when the nodes are added.
 pub(super) fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
     router.sysctl("ipv6/conf/all/forwarding", 1)?;
     router.ip("-6 addr add fd00:20::1/64 dev core nodad")?;
@@ -102,7 +103,7 @@ pub(super) fn prepare_ipv6(router: &Namespace, core: &Namespace) -> Result<()> {
     Ok(())
 }
 
-/// A namespace that forwards.
+/// Creates a namespace with IP forwarding on.
 pub(super) fn host(role: &str) -> Result<Namespace> {
     let namespace = Namespace::create_router(role)?;
     for scope in ["all", "default"] {
@@ -113,6 +114,6 @@ pub(super) fn host(role: &str) -> Result<Namespace> {
 
 /// A cable between two namespaces.
 fn link(ends: [(&Namespace, &str); 2], addresses: [&str; 2]) -> Result<()> {
-    // As a network card it takes what a program at the other end sends, so the nodes have their fast path.
+    // With GRO on, a veth accepts XDP-redirected frames like a NIC, so the nodes can use the fast path.
     Ok(Veth::create(ends, "")?.up(addresses)?.offload("gro on")?)
 }

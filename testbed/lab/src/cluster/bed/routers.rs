@@ -13,7 +13,7 @@ impl Bed {
         &self.routers[usize::from(number - 1)]
     }
 
-    /// To which nodes the router towards the core sends what is for `prefix`.
+    /// Returns the nodes that are the core router's next hops for `prefix`.
     pub fn nodes_for(&self, prefix: &str) -> Result<Vec<u8>> {
         self.router(2).nodes_for(prefix)
     }
@@ -40,7 +40,7 @@ impl Bed {
         }
     }
 
-    /// The nodes that run and are to announce.
+    /// Returns the number of running nodes that should announce routes.
     fn announcing(&self) -> usize {
         let runs = |node: &&Node| node.pid().is_some() && !node.witness;
         self.nodes.values().filter(runs).count()
@@ -53,7 +53,7 @@ impl Bed {
         Ok(self.routers[0].namespace.ip(&route).map(drop)?)
     }
 
-    /// A router loses power: all its links to nodes go down, and what it knew is gone.
+    /// Simulates a router's power loss: its links to the nodes go down, and it loses its routing state.
     pub fn kill_router(&mut self, number: u8) -> Result<()> {
         let router = &mut self.routers[usize::from(number - 1)];
         self.nodes
@@ -63,7 +63,7 @@ impl Bed {
         Ok(())
     }
 
-    /// It is back.
+    /// Restarts a killed router and brings its links up.
     pub fn resume_router(&mut self, number: u8) -> Result<()> {
         let router = &mut self.routers[usize::from(number - 1)];
         router.resume()?;
@@ -72,7 +72,7 @@ impl Bed {
             .try_for_each(|node| router.set_link(*node, true))
     }
 
-    /// Takes the link between the two routers down, or up again, where there is one.
+    /// Sets the link between the two routers up or down, if it exists.
     pub fn set_link_of_routers(&self, up: bool) -> Result<()> {
         let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
         match (self.apart, up) {

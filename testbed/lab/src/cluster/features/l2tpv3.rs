@@ -3,11 +3,11 @@
 use crate::caller::v3::Transport;
 use crate::load_generator::Plan;
 
-/// The keys of the first `[[lac]]`, and a second one.
+/// Configuration: the keys of the first `[[lac]]` section, followed by a second section.
 pub const LAC: &str = "host_name = \"v3-*\"\nversions = [3]\nrequire_digest = true\nsecret = \"for all digests\"\n\n\
                        [[lac]]\nname = \"others\"\nhost_name = \"*\"\nversions = [2, 3]";
 
-/// Makes the LACs of a plan match the first of these.
+/// Makes the plan's LACs match the first profile in [`LAC`].
 pub fn plan(plan: Plan, transport: Transport) -> Plan {
     Plan {
         l2tpv3: Some(transport),

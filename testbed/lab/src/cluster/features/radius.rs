@@ -6,12 +6,12 @@ use std::net::Ipv4Addr;
 use crate::cluster::bed::CORE;
 use crate::freeradius::SECRET;
 
-/// Subscriber names, `%` being a number, and what they all have in common.
+/// User name pattern, with a number for the `%`. All these users share one password.
 pub const USER: &str = "r%";
 pub const PASSWORD: &str = "known to RADIUS alone";
-/// The shortest interim interval is a minute.
+/// Reply attributes for every user. 60 s is the shortest interim interval.
 const GRANTED: &str = "    Class = 0x676f6c64,\n    Acct-Interim-Interval = 60\n";
-/// Every so many subscribers one has an address of the server's, outside all pools; the first of those addresses.
+/// Every Nth subscriber gets a fixed address from RADIUS, outside all pools.
 const FIXED_EVERY: u32 = 4;
 const FIRST_FIXED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const FIXED: u32 = 70;
@@ -20,7 +20,7 @@ pub const COA_PORT: u16 = 3799;
 /// The number of subscribers in the SQL database.
 pub const LINES: u8 = 24;
 
-/// What the nodes' configurations say of it. The other scenarios' subscribers are local ones.
+/// Returns the nodes' RADIUS and CoA configuration. Local users come first, because other scenarios use them.
 pub fn sections() -> String {
     format!(
         "[aaa]\nlocal = \"first\"\n\n[[radius]]\naddress = \"{CORE}\"\nsecret = \"{SECRET}\"\ntimeout = \"1s\"\n\n\
@@ -49,14 +49,15 @@ pub fn name_of(subscriber: u32) -> String {
     USER.replace('%', &subscriber.to_string())
 }
 
-/// Twice as many addresses as there are subscribers, who take more in all: those that are not given back are missing.
+/// Returns the SQL pool, with two addresses per subscriber. The scenario has more logins than that, so leaked
+/// leases exhaust the pool.
 pub fn leases() -> Vec<Ipv4Addr> {
     (1..=2 * LINES)
         .map(|last| Ipv4Addr::new(198, 18, 9, last))
         .collect()
 }
 
-/// For the server's `users` file.
+/// Returns the entry for the server's `users` file.
 fn database_users() -> String {
     format!(
         "DEFAULT User-Name =~ \"^q\", Cleartext-Password := \"{PASSWORD}\", Simultaneous-Use := 1, Pool-Name := \"sql\"\n    Class = 0x73716c\n"

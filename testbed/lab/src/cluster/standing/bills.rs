@@ -1,4 +1,4 @@
-//! Check 1: each session is billed the bytes that were forwarded, and its counters never decrease.
+//! Checks that each session is billed the bytes that were forwarded, and that its counters never decrease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use super::timeline::{Span, Timeline};
 use crate::freeradius::Record;
 use crate::load_generator::Label;
 
-/// How late a report, or a sample of the lab, may be on a busy machine.
+/// How late a counter report or a fault sample may be on a busy machine.
 const SLACK: Duration = Duration::from_secs(2);
 /// The reporting interval of a small cluster.
 const INTERVAL: Duration = Duration::from_secs(5).saturating_add(SLACK);
-/// From the end of a fault until the node is back, which means started, connected and caught up.
+/// Time from the end of a fault until the node has started, connected and caught up.
 const REJOIN: Duration = Duration::from_secs(10);
 /// The most that PPP adds to the pings of a switched session, averaged over all its frames.
 const SWITCHED_OVERHEAD_BYTES: u64 = 20;
@@ -53,7 +53,7 @@ impl Bill<'_> {
             .find(|record| record["Acct-Status-Type"] == status)
     }
 
-    /// What is wrong with the records themselves.
+    /// Lists a missing Start and decreasing counters.
     pub fn inconsistencies(&self) -> Vec<String> {
         let mut found = Vec::from_iter(self.record("Start").is_none().then(|| "no Start".to_owned()));
         for name in ["Input-Octets", "Output-Octets", "Input-Packets", "Output-Packets"] {
@@ -83,13 +83,13 @@ fn counter(record: &Record, name: &str) -> u64 {
     high << 32 | number(name)
 }
 
-/// The bytes of one direction of a session.
+/// Billed and forwarded bytes of one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Balance {
     direction: &'static str,
     pub billed: u64,
     pub forwarded: u64,
-    /// The part of `forwarded` that a failure may have taken.
+    /// The part of `forwarded` that may be unbilled because of a node failure.
     pub excused: u64,
     offered: u64,
 }
@@ -161,7 +161,7 @@ fn excused(timeline: &Timeline, node: u8, ended: Duration) -> Vec<Span> {
         .iter()
         .map(with_interval)
         .filter(|span| span.contains(&ended) || is_forgotten(span));
-    // A Stop does not wait for the last report of a node that the cluster takes for dead.
+    // A Stop does not wait for the last report of a node that the cluster considers dead.
     let unreported = failures.iter().copied().chain(is_sick(&ended).then_some(ended));
     unreported
         .map(|at| with_interval(&(at..at + SLACK)))

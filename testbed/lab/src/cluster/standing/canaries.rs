@@ -1,5 +1,5 @@
-//! Subscribers that no scenario touches. Each of their LACs has one that stays online and answers every probe, and one
-//! that keeps logging in and out.
+//! Canary subscribers, which no scenario touches. Each canary LAC has one subscriber that stays online and
+//! answers every probe, and one that keeps logging in and out.
 
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
@@ -17,24 +17,25 @@ use crate::load_generator::{Command, HangUp, Plan, SessionState, Simulator};
 /// The names of the users and of the LACs start with this.
 pub const CANARY: &str = "canary";
 pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 230);
-/// Each has one tunnel. With so many, every node is likely to own one.
+/// Each LAC has one tunnel. With this many, every node is likely to own one.
 pub const LACS: u16 = 12;
 const LINES: u32 = LACS as u32;
 const PING_INTERVAL_MS: u64 = 200;
-/// At a steady pace. The 8 seconds of RFC 2661 would always meet the same phase of a route that flaps.
+/// A fixed retransmission interval. The 8 seconds of RFC 2661 would always hit the same phase of a flapping
+/// route.
 const RETRANSMIT_MS: u64 = 1_000;
-/// A call on which PPP has not begun by then is cleared and placed again.
+/// A call is cleared and placed again if PPP has not started within this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// The same once it has begun. On a busy machine, PPP needs time for retransmissions.
+/// The call timeout once PPP has started. On a busy machine, PPP needs time for retransmissions.
 const PPP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The first of the short sessions lasts this long, and each further one two seconds longer.
 const SHORTEST_SESSION: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(500);
 
-/// They run until [`Self::stop`], or until they are dropped.
+/// The running canaries. They end on [`Self::stop`] or on drop.
 #[derive(Debug)]
 pub struct Canaries {
-    /// The user names are this and a number.
+    /// Prefix of the user names, which end in a number.
     pub prefix: String,
     /// For each login, the subscriber and the time from the first attempt to the success.
     pub logins: Receiver<(u32, Span)>,

@@ -11,7 +11,7 @@ const ICMP: u8 = 1;
 const ECHO_REQUEST: u8 = 8;
 /// Bytes that an ICMP error adds to the packet that it quotes.
 const ERROR_BYTES: u64 = 28;
-/// From the IDs in an L2TP header to the end of the PPP header, with the longest cookie.
+/// Bytes from the IDs in an L2TP header to the end of the PPP header, with the longest cookie.
 const HEADER_BYTES_MAX: usize = 20;
 
 /// Bytes of IP packets that left a node at one time.
@@ -43,7 +43,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Takes an IPv4 packet on a link of `node`, in either direction.
+    /// Counts an IPv4 packet captured on a link of `node`, in either direction.
     pub fn count(&mut self, at: Duration, node: u8, packet: &[u8]) {
         for (offset, label, lac_ids) in Label::find_all(packet) {
             let (ping, is_tunnelled) = (&packet[offset..], offset > 0);

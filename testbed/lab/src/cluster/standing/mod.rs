@@ -1,11 +1,13 @@
-//! The standing checks, which run during every scenario that has RADIUS.
+//! The standing checks: invariants for billing, logins and cleanup that are verified during every scenario
+//! with RADIUS.
 //!
-//! 1. Each session is billed the bytes that were forwarded, its counters never decrease, and each Start has its Stop.
+//! 1. Each session is billed the bytes that were forwarded, its counters never decrease, and each Start has
+//!    its Stop.
 //! 2. Logins succeed within 30 seconds while there is a healthy quorum and RADIUS answers.
-//! 3. Graphs show no loss that did not happen.
-//! 4. After the last session has ended, no tunnel, address or pending record is left.
+//! 3. Line quality graphs show no loss that did not happen.
+//! 4. After the last session has ended, no tunnel, address or pending accounting record is left.
 //!
-//! [`recorder`], [`canaries`] and this file collect the facts. The other modules are pure.
+//! [`recorder`], [`canaries`] and this file collect the data. The other modules do no I/O.
 
 mod bills;
 mod canaries;
@@ -37,11 +39,11 @@ pub use self::recorder::{Faults, Recorder};
 /// Covers the longest pause between two attempts to deliver a record, and a tunnel's retransmissions.
 const CLEANUP_LIMIT: Duration = Duration::from_secs(75);
 const POLL: Duration = Duration::from_millis(500);
-/// The longest period that has fine bins.
+/// The longest period that a graph shows at full resolution.
 const GRAPH_SECONDS: u64 = 24 * 3600;
-/// Addresses after those of the stage's LACs. A scenario that uses them closes their tunnels itself.
+/// Number of LAC addresses after those of the fixture. A scenario that uses them must close their tunnels.
 const FURTHER_LACS: u16 = 16;
-/// Violations of one check that are listed at a time.
+/// Maximum violations listed per check and review.
 const LISTED_MAX: usize = 6;
 
 /// The checks of one scenario.
@@ -54,7 +56,7 @@ pub struct Checks {
     checked: BTreeSet<String>,
     balances: Vec<Balance>,
     login_delays: Vec<Duration>,
-    /// By user, the probes in the graph, and how many of its bins have been reported.
+    /// For each user, the number of probes in the graph and the number of wrong bins already reported.
     graphs: BTreeMap<String, (u64, usize)>,
 }
 
@@ -118,7 +120,7 @@ impl Checks {
         Ok(found)
     }
 
-    /// How much has been checked.
+    /// Returns a one-line summary of what has been checked.
     pub fn summary(&self) -> String {
         let sum = |bytes: fn(&Balance) -> u64| self.balances.iter().map(bytes).sum::<u64>();
         format!(
@@ -228,12 +230,13 @@ fn leftovers(bed: &Bed, with_closed_tunnels: bool) -> Result<Vec<String>> {
     Ok([listed("leftovers", found), listed("bills", open.collect())].concat())
 }
 
-/// Whether a tunnel belongs to the LACs that have left by the end of [`Checks::finish`].
+/// Whether a tunnel belongs to a LAC that must have closed it by the end of [`Checks::finish`].
 fn has_left(tunnel: &TunnelInfo) -> bool {
     is_among(tunnel, FIRST_LAC, LACS + FURTHER_LACS) || is_of_canary(tunnel)
 }
 
-/// Whether a tunnel belongs to the canaries. Their host names do not tell, because L2TPv3 LACs have their own.
+/// Whether a tunnel belongs to the canaries. Matches by address, because L2TPv3 LACs use different host
+/// names.
 pub fn is_of_canary(tunnel: &TunnelInfo) -> bool {
     is_among(tunnel, canaries::FIRST_LAC, canaries::LACS)
 }

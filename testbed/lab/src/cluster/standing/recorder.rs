@@ -1,4 +1,5 @@
-//! The thread that captures the nodes' traffic on the routers and samples the lab's faults. It asks no daemon.
+//! The thread that captures the nodes' traffic on the routers and samples the lab's faults. It never queries
+//! a daemon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,20 +23,20 @@ const CAPTURE_BYTES: usize = 64 << 20;
 const ETHER_TYPE_AT: usize = 12;
 const IPV4: [u8; 2] = [0x08, 0x00];
 
-/// What the lab tells the recorder about its nodes and its RADIUS server.
+/// The state of the nodes and the RADIUS server, which the lab updates and the recorder samples.
 #[derive(Clone, Debug, Default)]
 pub struct Faults(Arc<Mutex<Registry>>);
 
 #[derive(Debug, Default)]
 struct Registry {
-    /// The first process of each member unless it was stopped, and the directory of its ailments.
+    /// For each member, the parent process's PID (`None` after a clean stop) and the fault directory.
     members: BTreeMap<u8, (Option<u32>, PathBuf)>,
     is_radius_down: bool,
     pinned: Option<u8>,
 }
 
 impl Faults {
-    /// For a scenario that keeps all nodes from reaching RADIUS in another way than by the relay's `hold`.
+    /// Records a RADIUS outage for all nodes. Not needed for outages caused by the relay's `hold`.
     pub fn set_radius_down(&self, is_down: bool) {
         lock(&self.0).is_radius_down = is_down;
     }
@@ -69,7 +70,7 @@ impl Faults {
     }
 }
 
-/// The daemon is the child of its watchdog.
+/// Returns the state of the daemon, which is the child of the supervising process `parent`.
 fn child_of(parent: u32) -> Option<Process> {
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
     let pid = children.split_whitespace().next()?.parse().ok()?;
@@ -141,7 +142,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// Everything up to now. Recording pauses while the result is held.
+    /// Returns the up-to-date recording. Recording pauses while the guard is held.
     pub fn recording(&self) -> MutexGuard<'_, Recording> {
         let mut recording = lock(&self.recording);
         recording.read_ports(self.origin.elapsed());

@@ -48,7 +48,7 @@ fn record(status: &str, bytes: u64) -> Record {
         .into()
 }
 
-/// The lowest and the highest right bill for a byte per second through node 1, for 100 seconds.
+/// Returns the lowest and highest acceptable bill for one byte per second through node 1, for 100 seconds.
 fn accepted(timeline: &Timeline) -> (u64, u64) {
     let forwarded = (0..100)
         .map(|second| Forwarded {

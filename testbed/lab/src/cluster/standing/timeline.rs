@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-/// Times since the lab was built.
+/// A period, measured from the start of the lab.
 pub type Span = Range<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,9 +21,9 @@ pub enum Process {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub members: BTreeMap<u8, Process>,
-    /// Members with an ailment, such as a stalled or full disk.
+    /// Members with an injected process fault, such as a stalled or full disk.
     pub sick: BTreeSet<u8>,
-    /// Senders and receivers between which nothing passes.
+    /// Partitioned (sender, receiver) pairs.
     pub cuts: BTreeSet<(u8, u8)>,
     pub is_radius_down: bool,
     /// A static route sends all LACs to this node, whatever the nodes announce.
@@ -35,7 +35,7 @@ impl State {
         matches!(self.members.get(&node), Some(Process::Running(_)))
     }
 
-    /// Whether the node is down, or is cut off from a majority that can send Stops without it.
+    /// Whether the node is down, or is partitioned from a majority that can send Stops without it.
     pub fn cannot_report(&self, node: u8) -> bool {
         let has_majority = |node| self.has_majority(node, |node| self.is_running(node));
         !self.is_running(node) || (!has_majority(node) && self.members.keys().copied().any(has_majority))

@@ -1,4 +1,4 @@
-//! Checks 2 to 4: logins, graphs and leftovers.
+//! Checks login delays, false loss in line quality graphs, and leaked resources.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,14 +9,14 @@ use super::timeline::{Span, State, Timeline};
 
 pub const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 
-/// The longest part of a subscriber's wait in which the cluster had everything that a login needs.
+/// Returns the longest part of a subscriber's wait during which the cluster had a healthy quorum and RADIUS.
 pub fn login_delay(wait: &Span, timeline: &Timeline) -> Duration {
     let spans = timeline.spans(Duration::ZERO, State::must_accept_logins);
     let overlap = |span: &Span| span.end.min(wait.end).saturating_sub(span.start.max(wait.start));
     spans.iter().map(overlap).max().unwrap_or_default()
 }
 
-/// What is untrue in the graph of a line that has answered every probe.
+/// Lists the bins that wrongly report loss or echo anomalies for a line that has answered every probe.
 pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
     let untrue = bins.iter().filter(|bin| bin.lost > 0 || bin.echoes.is_some());
     let describe = |bin: &Measurement| {
@@ -30,7 +30,7 @@ pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
     untrue.map(describe).collect()
 }
 
-/// What one node holds.
+/// The tunnels, sessions and status of one node.
 #[derive(Debug, Default)]
 pub struct Holdings {
     pub tunnels: Vec<TunnelInfo>,
@@ -38,7 +38,8 @@ pub struct Holdings {
     pub status: StatusReport,
 }
 
-/// What a node should have released. `has_left` says whether a tunnel's LAC has closed it; the sites and the real client stay.
+/// Lists the resources that a node should have released. `has_left` returns whether a tunnel's LAC has closed
+/// it; the sites and the real client stay connected.
 pub fn leftovers(held: &Holdings, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
     let (staying, left): (Vec<_>, Vec<_>) = held
         .tunnels
@@ -49,7 +50,7 @@ pub fn leftovers(held: &Holdings, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec
         .sessions
         .iter()
         .partition(|session| staying.contains(&session.tunnel_id));
-    // A site has its address from the far end.
+    // A site gets its address from the remote LNS.
     let is_site = |id| {
         held.tunnels
             .iter()

@@ -1,4 +1,4 @@
-//! What befalls tunnels, calls and PPP clients, and what follows from it.
+//! Handles the events of the load generator's tunnels, calls and PPP clients.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::super::protocol::{Event, Moment, SessionState};
 use super::super::tunnel::{Happening, State};
 use super::Fleet;
 
-/// Downstream rate that the LACs claim, bits/s.
+/// Downstream rate that the LACs report, in bit/s.
 const TX_SPEED: u32 = 100_000_000;
 
 impl Fleet {
@@ -35,14 +35,15 @@ impl Fleet {
         }
     }
 
-    /// A PPP frame has arrived for a subscriber.
+    /// Processes a PPP frame received for a subscriber.
     pub(super) fn handle_ppp(&mut self, now: Duration, index: u32, numbered: bool, payload: &[u8]) {
         let Some(frame) = packet::split(payload) else {
             self.counts.undecodable += 1;
             return;
         };
         if let Some(call) = &mut self.subscribers[index as usize].call {
-            // RFC 2661 §5.4: unless numbers are required, the LAC does as the LNS does.
+            // RFC 2661 §5.4: unless sequencing is required, the LAC sends sequence numbers only while the LNS
+            // does.
             call.numbered = self.plan.sequencing || numbered;
         }
         let call = self.subscribers[index as usize].call.as_mut();
@@ -144,7 +145,7 @@ impl Fleet {
         }
     }
 
-    /// A subscriber has dialled while the tunnel was closing.
+    /// Reopens the tunnel if a subscriber dialled while it was closing.
     fn reopen_if_wanted(&mut self, now: Duration, index: u32) {
         if !self.tunnels[index as usize].waiting.is_empty() {
             self.open_tunnel(now, index);
@@ -205,7 +206,7 @@ impl Fleet {
         if !self.plan.is_outgoing(index) {
             self.tunnels[tunnel as usize].connect_call(peer, iccn);
         }
-        // The ICCN goes first, or the client's first word would be for nobody.
+        // Send the ICCN first, or the client's first PPP frame would arrive before the call is connected.
         self.flush_tunnel(now, tunnel);
         for frame in frames.drain(..) {
             self.send_frame(index, &frame);
@@ -262,7 +263,7 @@ impl Fleet {
         });
     }
 
-    /// The LAC ends the call, for a reason of the client's or, without one, on purpose.
+    /// Ends the call with a CDN. `reason` comes from the PPP client; `None` means an intentional hang-up.
     pub(super) fn disconnect(&mut self, now: Duration, index: u32, reason: Option<String>) {
         let subscriber = &self.subscribers[index as usize];
         let Some(call) = &subscriber.call else { return };
@@ -272,7 +273,8 @@ impl Fleet {
         self.flush_tunnel(now, tunnel);
     }
 
-    /// A call is over, or was never placed; without a reason on purpose.
+    /// Records that a call has ended or could not be placed. A `reason` of `None` means an intentional
+    /// hang-up.
     pub(super) fn call_ended(&mut self, now: Duration, index: u32, reason: Option<String>) {
         self.release_address(index);
         let subscriber = &mut self.subscribers[index as usize];
@@ -315,7 +317,7 @@ impl Fleet {
         }
     }
 
-    /// Whether the tunnel of this index takes calls now.
+    /// Returns whether the tunnel is established and can carry calls.
     pub(super) fn is_tunnel_up(&self, index: u32) -> bool {
         self.tunnels[index as usize].state == State::Established
     }

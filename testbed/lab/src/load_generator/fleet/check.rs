@@ -1,4 +1,4 @@
-//! Pings inside the sessions, and the check that every tunnel and every session is alive.
+//! Sends pings inside the sessions, and checks that every tunnel and session still responds.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use super::super::protocol::{Checked, Event, SessionState};
 use super::super::subscriber::{CHECK_SEQUENCE, CheckState};
 use super::Fleet;
 
-/// Octets of data in a ping.
+/// Payload bytes of a ping.
 const PAYLOAD: usize = 32;
-/// A check asks again what was not answered for so long.
+/// Interval at which a liveness check repeats unanswered requests.
 const REPEAT: Duration = Duration::from_secs(1);
 
-/// The first so many subscribers ping at an interval of their own.
+/// A separate ping interval for the first `sessions` subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fast {
     pub sessions: u32,
     pub interval: Duration,
 }
 
-/// A check under way.
+/// A liveness check in progress.
 #[derive(Debug)]
 pub struct Check {
     deadline: Duration,
@@ -53,7 +53,7 @@ impl Check {
 }
 
 impl Fleet {
-    /// Changes the interval of the pings (zero: none) and their target.
+    /// Sets the ping interval and target. An interval of zero disables pings.
     pub fn set_ping(
         &mut self,
         now: Duration,
@@ -66,7 +66,7 @@ impl Fleet {
         self.fast = fast;
         let count = self.subscribers.len().max(1) as u32;
         for index in 0..self.subscribers.len() as u32 {
-            // Spread over one interval, or a hundred thousand would ping in one breath.
+            // Spread the pings over one interval, so that 100,000 subscribers do not ping at once.
             let interval = self.ping_interval(index);
             let offset = interval.mul_f64(f64::from(index) / f64::from(count));
             let Some(call) = &mut self.subscribers[index as usize].call else {
@@ -80,7 +80,7 @@ impl Fleet {
         }
     }
 
-    /// Between two pings of this subscriber; zero: none.
+    /// Returns the subscriber's ping interval. Zero means no pings.
     pub(super) fn ping_interval(&self, index: u32) -> Duration {
         if self.is_fast(index) {
             self.fast.interval
@@ -143,7 +143,8 @@ impl Fleet {
         }
     }
 
-    /// Asks every tunnel and every open session for a sign of life; the event comes by `within` at the latest.
+    /// Starts a liveness check: a HELLO on every tunnel, and an LCP echo and a ping in every open session.
+    /// The `Checked` event follows after `within` at the latest.
     pub fn start_check(&mut self, now: Duration, within: Duration) {
         let tunnels: Vec<u32> = (0..self.tunnels.len() as u32)
             .filter(|&index| self.is_tunnel_up(index))
@@ -270,7 +271,7 @@ impl Fleet {
         self.send_frame(index, &frame);
     }
 
-    /// Holds the clients' Configure-Acks back from here on, or sends what is held.
+    /// Starts withholding the clients' Configure-Acks, or stops and sends the withheld ones.
     pub fn set_hold(&mut self, now: Duration, on: bool) {
         self.hold = on;
         if on {

@@ -1,4 +1,4 @@
-//! Who dials when, and how calls and tunnels end on purpose.
+//! Paces new calls, and ends calls and tunnels on command.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use super::super::subscriber::Call;
 use super::super::tunnel::State;
 use super::Fleet;
 
-/// Calls that one pass of the dialler places at most, so that answers are read in between.
+/// Maximum number of calls placed in one pass, so that replies are read in between.
 const MAX_PER_PASS: u32 = 256;
 
 /// Calls still to be placed, and how fast.
 #[derive(Debug, Default)]
 pub struct Dialler {
     remaining: u32,
-    /// Between two calls; zero: no pace.
+    /// Interval between calls. Zero means no pacing.
     gap: Duration,
     next: Duration,
-    /// Calls on their way at once.
+    /// Maximum number of concurrent call setups.
     concurrency: u64,
-    /// Where the search for idle subscribers goes on.
+    /// Index at which the search for idle subscribers resumes.
     cursor: u32,
 }
 
@@ -32,14 +32,15 @@ impl Dialler {
         self.remaining
     }
 
-    /// When the next call is to be placed, if there is room for it.
+    /// Returns when the next call is due, unless the concurrency limit is reached.
     pub fn poll_timeout(&self, pending: u64) -> Option<Duration> {
         (self.remaining > 0 && pending < self.concurrency).then_some(self.next)
     }
 }
 
 impl Fleet {
-    /// Places calls of `sessions` idle subscribers, `rate` a second, `concurrency` at once.
+    /// Places calls for `sessions` idle subscribers, at `rate` per second and with at most `concurrency`
+    /// setups in progress.
     pub fn dial(&mut self, now: Duration, sessions: u32, rate: Option<f64>, concurrency: Option<u32>) {
         let gap = rate
             .filter(|rate| *rate > 0.0)
@@ -136,7 +137,7 @@ impl Fleet {
         }
     }
 
-    /// Ends calls of subscribers from number `from` on.
+    /// Ends up to `sessions` calls, starting at subscriber index `from`.
     pub fn hang_up(&mut self, now: Duration, from: u32, sessions: Option<u32>, by: HangUp) {
         let mut left = sessions.unwrap_or(u32::MAX);
         for index in from..self.subscribers.len() as u32 {
@@ -182,7 +183,7 @@ impl Fleet {
         }
     }
 
-    /// Tunnels forget everything and say nothing, as if their LAC had lost power.
+    /// Discards the state of tunnels without notifying the LNS, as if their LAC had lost power.
     pub fn vanish(&mut self, now: Duration, tunnels: Option<u32>) {
         let count = tunnels.unwrap_or(u32::MAX).min(self.tunnels.len() as u32);
         for index in 0..count {
@@ -195,7 +196,7 @@ impl Fleet {
         }
     }
 
-    /// All calls of a tunnel end on purpose, without a message of their own.
+    /// Ends all calls of a tunnel as intentional hang-ups, without sending CDNs.
     fn drop_calls(&mut self, now: Duration, index: u32) {
         let tunnel = &mut self.tunnels[index as usize];
         let mut affected = tunnel.take_calls();

@@ -1,4 +1,5 @@
-//! What is measured from a mark on, which is set right before something is done to the LNS.
+//! Measures outages relative to a mark: a point in time that is set just before a fault is injected into the
+//! LNS.
 
 use std::time::Duration;
 
@@ -6,16 +7,16 @@ use super::super::protocol::SinceMark;
 use super::Fleet;
 use super::calls::millis;
 
-/// One mark.
+/// The start of an outage measurement, and each tunnel's progress since then.
 #[derive(Debug)]
 pub struct Mark {
     at: Duration,
     sessions: u64,
-    /// One a tunnel, in the tunnels' order.
+    /// Indexed like the fleet's tunnels.
     tunnels: Vec<TunnelMark>,
 }
 
-/// What a tunnel has lived through since.
+/// A tunnel's first HELLO acknowledgement and first new call after the mark.
 #[derive(Clone, Copy, Debug, Default)]
 struct TunnelMark {
     was_up: bool,
@@ -30,7 +31,8 @@ impl Mark {
         self.tunnels[tunnel as usize].hello_sent |= now >= self.at;
     }
 
-    /// An answer counts only to a HELLO of which a copy left after the mark: others may have been on their way.
+    /// Records a HELLO acknowledgement, but only if a HELLO was sent after the mark. Other acknowledgements
+    /// may have been in flight before the fault.
     pub fn note_hello_answered(&mut self, tunnel: u32, now: Duration) {
         let mark = &mut self.tunnels[tunnel as usize];
         if mark.hello_sent {
@@ -42,7 +44,7 @@ impl Mark {
         self.tunnels[tunnel as usize].called = true;
     }
 
-    /// A call asked for at `asked` has come up.
+    /// Records that a call requested at `asked` has come up.
     pub fn note_call_opened(&mut self, tunnel: u32, asked: Duration, now: Duration) {
         if asked >= self.at {
             self.tunnels[tunnel as usize].opened.get_or_insert(now);
@@ -55,7 +57,7 @@ impl Mark {
 }
 
 impl Fleet {
-    /// What follows is measured by itself; the sessions established now are those that must survive it.
+    /// Starts a new outage measurement. The sessions that are established now must survive the fault.
     pub fn mark(&mut self, now: Duration) {
         let mut sessions = 0;
         for subscriber in &mut self.subscribers {

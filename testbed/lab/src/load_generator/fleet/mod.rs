@@ -1,12 +1,12 @@
-//! All LACs, tunnels and subscribers of one simulator, without a socket or a clock.
+//! State of all LACs, tunnels and subscribers of one load generator, without I/O.
 //!
 //! ```text
-//!  datagram ──> tunnel (channel, calls) ──> happenings ──> subscriber ──> PPP client ──> frames
+//!  datagram ──> tunnel (channel, calls) ────> events ────> subscriber ──> PPP client ──> frames
 //!                                                                                          │
 //!  outbox <── flush of the tunnel's channel  <──────────────────────────── data header <───┘
 //! ```
 //!
-//! Tunnels and subscribers name each other by index; each is found in one step from a datagram's ids.
+//! Tunnels and subscribers refer to each other by index. Each is found with one lookup from a datagram's IDs.
 
 mod calls;
 mod check;
@@ -49,44 +49,44 @@ pub struct Transmit {
     pub octets: Vec<u8>,
 }
 
-/// The cast of one simulator.
+/// All simulated LACs, tunnels and subscribers of one load generator.
 #[derive(Debug)]
 pub struct Fleet {
     plan: Plan,
     rng: StdRng,
-    /// One a LAC.
+    /// Settings of each LAC.
     traits: Vec<Traits>,
     /// One for each LAC in L2TPv3, and none in L2TPv2.
     translators: Vec<crate::caller::v3::Translator>,
-    /// One a LAC: our tunnel ids, and which tunnel has them.
+    /// For each LAC, a map from local tunnel ID to tunnel index.
     ids: Vec<HashMap<TunnelId, u32>>,
     tunnels: Vec<Tunnel>,
     subscribers: Vec<Subscriber>,
     timers: Timers,
     dialler: Dialler,
     check: Option<Check>,
-    /// Who pings faster than the others.
+    /// Subscribers that ping at a higher rate.
     fast: Fast,
     prober: Option<Prober>,
-    /// Between two copies of a control message, where it is not RFC 2661's.
+    /// Fixed retransmission interval of control messages, which replaces the backoff of RFC 2661.
     repeat: Option<Duration>,
     mark: Option<Mark>,
     hold: bool,
-    /// Who has which address.
+    /// Subscriber index by assigned address.
     addresses: HashMap<Ipv4Addr, u32>,
     outbox: VecDeque<Transmit>,
     events: VecDeque<Event>,
     moments: [u64; Moment::ALL.len()],
-    /// Moments count on these tunnels alone; absent: on all.
+    /// Tunnels whose events are counted for triggers. `None` means all tunnels.
     watched: Option<HashSet<u32>>,
     counts: Counts,
     serial: u32,
-    /// Frames of the client at work; kept to spare allocations.
+    /// Output buffer for PPP clients, reused to avoid allocations.
     frames: Vec<Vec<u8>>,
 }
 
 impl Fleet {
-    /// The cast that `plan` describes; nobody dials yet.
+    /// Creates the LACs and subscribers that `plan` describes. No call is placed yet.
     pub fn new(plan: Plan) -> Self {
         let secret = plan
             .secret
@@ -138,17 +138,18 @@ impl Fleet {
         &self.plan
     }
 
-    /// Tells the fleet what the network does, on which the judgement of repeats depends.
+    /// Records the network impairment, which determines whether duplicate PPP packets are expected.
     pub fn set_impairment(&mut self, impairment: Impairment) {
         self.plan.impairment = impairment;
     }
 
-    /// How often a moment has come.
+    /// Returns how often the event `moment` has occurred.
     pub fn moment(&self, moment: Moment) -> u64 {
         self.moments[moment as usize]
     }
 
-    /// From here on moments count on these tunnels alone, each named by its LAC and the LAC's own id of it; absent: on all.
+    /// Counts trigger events only on the given tunnels, each identified by its LAC index and local tunnel ID.
+    /// `None` means all tunnels.
     pub fn watch(&mut self, tunnels: Option<&[(u16, u16)]>) {
         let index = |(lac, id): &(u16, u16)| {
             let ids = self.ids.get(usize::from(*lac))?;
@@ -165,7 +166,7 @@ impl Fleet {
         self.moments[moment as usize] += u64::from(counts);
     }
 
-    /// A datagram has arrived at a LAC's socket.
+    /// Processes a datagram received on a LAC's socket.
     pub fn handle_datagram(&mut self, now: Duration, lac: u16, from: SocketAddr, octets: &[u8]) {
         self.counts.received += 1;
         let translated = self
@@ -179,7 +180,7 @@ impl Fleet {
         }
     }
 
-    /// When `handle_timeout` wants to be called.
+    /// Returns when to call `handle_timeout` next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let check = self.check.as_ref().map(Check::poll_timeout);
         let dialler = self.dialler.poll_timeout(self.counts.pending);
@@ -210,7 +211,7 @@ impl Fleet {
         self.continue_probing(now);
     }
 
-    /// The next datagram to send.
+    /// Returns the next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         let mut transmit = self.outbox.pop_front()?;
         if let Some(v3) = self.translators.get_mut(usize::from(transmit.lac)) {
@@ -222,7 +223,7 @@ impl Fleet {
         Some(transmit)
     }
 
-    /// The next event to tell.
+    /// Returns the next event to report.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -234,7 +235,7 @@ impl Fleet {
         };
         let tunnel = &mut self.tunnels[index as usize];
         if tunnel.peer().is_none() {
-            // RFC 2661 §8.1: the LNS may answer from another port, which then counts.
+            // RFC 2661 §8.1: the LNS may reply from another port, which the tunnel then uses.
             tunnel.remote = from;
         } else if tunnel.remote != from {
             self.counts.stray += 1;
@@ -259,7 +260,7 @@ impl Fleet {
         self.handle_ppp(now, subscriber, packet.ns.is_some(), packet.payload);
     }
 
-    /// Where numbers are required each data message has one, and another one.
+    /// Counts missing and repeated sequence numbers if the call requires sequencing.
     fn check_number(&mut self, subscriber: u32, ns: Option<u16>) {
         let call = self.subscribers[subscriber as usize].call.as_mut();
         let Some(numbers) = call.and_then(|call| call.numbers.as_mut()) else {
@@ -287,7 +288,7 @@ impl Fleet {
         self.remind_subscriber(index);
     }
 
-    /// Acts on what befell a tunnel, then sends what it has to send.
+    /// Handles a tunnel's events, then sends its pending datagrams.
     fn settle_tunnel(&mut self, now: Duration, index: u32, happenings: Vec<Happening>) {
         for happening in happenings {
             self.handle_happening(now, index, happening);
@@ -324,7 +325,7 @@ impl Fleet {
             .remind(Owner::Subscriber(index), &mut subscriber.reminder, due);
     }
 
-    /// Puts a PPP frame of a subscriber on its way.
+    /// Encapsulates a subscriber's PPP frame and queues it for sending.
     fn send_frame(&mut self, index: u32, frame: &[u8]) {
         let subscriber = &mut self.subscribers[index as usize];
         let tunnel = &self.tunnels[subscriber.tunnel as usize];
@@ -346,7 +347,7 @@ impl Fleet {
         });
     }
 
-    /// A tunnel id that this LAC does not use now.
+    /// Returns a random tunnel ID that this LAC is not using.
     fn unused_tunnel_id(&mut self, lac: u16) -> TunnelId {
         let used = &self.ids[usize::from(lac)];
         loop {
@@ -373,7 +374,7 @@ fn subscribers(plan: &Plan) -> Vec<Subscriber> {
         .collect()
 }
 
-/// An ICRQ leaves: from here on the set-up is timed.
+/// Starts timing a call's setup when its ICRQ is first sent.
 fn note_departure(subscribers: &mut [Subscriber], counts: &mut Counts, tag: Tag, now: Duration) {
     let Tag::Call(index) = tag else { return };
     if let Some(call) = &mut subscribers[index as usize].call {

@@ -1,15 +1,15 @@
-//! Fresh HELLOs on one tunnel after the other: how soon does the control channel of each answer?
+//! Sends HELLOs to the tunnels in turn, to measure how soon each control channel responds.
 
 use std::time::Duration;
 
 use super::Fleet;
 
-/// A HELLO every `interval`.
+/// Schedules one HELLO per `interval`.
 #[derive(Debug)]
 pub struct Prober {
     interval: Duration,
     next: Duration,
-    /// Where the search for the next tunnel goes on.
+    /// Index at which the search for the next tunnel resumes.
     cursor: u32,
 }
 
@@ -20,7 +20,7 @@ impl Prober {
 }
 
 impl Fleet {
-    /// Sends a HELLO every `interval` from here on, and repeats whatever is sent every `repeat`.
+    /// Sets the interval between HELLOs, and the retransmission interval (`repeat`) of all control messages.
     pub fn set_probe(&mut self, now: Duration, interval: Option<Duration>, repeat: Option<Duration>) {
         self.repeat = repeat;
         self.tunnels
@@ -48,8 +48,8 @@ impl Fleet {
         self.prober = Some(prober);
     }
 
-    /// The next tunnel, from number `from` on and around, that is up and owed no answer to a HELLO: its last one is
-    /// being repeated otherwise.
+    /// Returns the next established tunnel without an unacknowledged HELLO, starting at index `from` and
+    /// wrapping around. An unacknowledged HELLO is retransmitted anyway.
     fn next_to_probe(&self, from: u32) -> Option<u32> {
         let count = self.tunnels.len() as u32;
         (0..count)

@@ -1,4 +1,4 @@
-//! What the fleet has counted and measured.
+//! Collects the load generator's counters and measurements into reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::super::subscriber::Subscriber;
 use super::Fleet;
 use super::calls::millis;
 
-/// Different reasons that are told apart; the rest is summed up.
+/// Maximum number of distinct failure reasons. Further reasons are counted as "other".
 const MAX_REASONS: usize = 32;
 
 /// Running totals.
@@ -36,10 +36,10 @@ pub struct Counts {
     pub stray: u64,
     pub numbers_repeated: u64,
     pub numbers_missing: u64,
-    /// Of tunnels that are over.
+    /// Retransmissions of tunnels that have ended.
     pub retransmitted: u64,
     pub setups: Samples,
-    /// When the first tunnel was asked for, the first ICRQ left and the last IPCP opened, since the last reset.
+    /// Times of the first SCCRQ, the first ICRQ and the last IPCP completion since the last reset.
     pub first_opening: Option<Duration>,
     pub first_asked: Option<Duration>,
     pub last_opened: Option<Duration>,
@@ -58,7 +58,7 @@ impl Counts {
 }
 
 impl Fleet {
-    /// Everything counted so far.
+    /// Returns the current counters and measurements.
     pub fn report(&self, now: Duration) -> Report {
         let counts = &self.counts;
         let longest = self
@@ -119,7 +119,7 @@ impl Fleet {
         }
     }
 
-    /// Sessions a second from the first ICRQ to the last IPCP open.
+    /// Returns sessions per second, from the first ICRQ to the last IPCP completion.
     fn setup_rate(&self) -> f64 {
         match (self.counts.first_asked, self.counts.last_opened) {
             (Some(first), Some(last)) if last > first => {
@@ -129,7 +129,7 @@ impl Fleet {
         }
     }
 
-    /// From the first SCCRQ or ICRQ to the last IPCP open.
+    /// Returns the time from the first SCCRQ or ICRQ to the last IPCP completion.
     fn bring_up(&self) -> Duration {
         let Counts {
             first_opening,
@@ -143,7 +143,7 @@ impl Fleet {
             .map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
     }
 
-    /// One line a subscriber.
+    /// Returns the status of each subscriber.
     pub fn sessions(&self, now: Duration) -> Vec<Session> {
         let lines = self.subscribers.iter().enumerate().map(|(index, subscriber)| {
             let (sent, answered, gap) = subscriber.pings(now);
@@ -164,7 +164,7 @@ impl Fleet {
         lines.collect()
     }
 
-    /// By what the two sides name the call of a subscriber who is up.
+    /// Returns both sides' tunnel and session IDs, if the subscriber's session is open.
     fn call_ids(&self, subscriber: &Subscriber) -> Option<CallIds> {
         let call = subscriber.call.as_ref().filter(|call| call.is_open())?;
         let tunnel = &self.tunnels[subscriber.tunnel as usize];
@@ -178,7 +178,7 @@ impl Fleet {
         })
     }
 
-    /// Forgets latencies and gaps, so that what follows is measured by itself.
+    /// Resets the setup latencies and ping gaps for a new measurement.
     pub fn reset_measurements(&mut self) {
         self.counts.setups.clear();
         (self.counts.first_opening, self.counts.first_asked) = (None, None);

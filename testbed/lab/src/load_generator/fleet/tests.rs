@@ -1,4 +1,4 @@
-//! A fleet against the tiny LNS, in virtual time.
+//! Tests the load generator's state machines against `TinyLns` in virtual time.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// Lets everything happen for `time`; a datagram takes no time at all.
+    /// Advances virtual time by `time`. Datagrams are delivered instantly.
     fn run(&mut self, time: Duration) {
         let until = self.now + time;
         while self.now < until {
@@ -32,7 +32,7 @@ impl World {
             self.fleet.handle_timeout(self.now);
             loop {
                 while let Some(transmit) = self.fleet.poll_transmit() {
-                    // One socket a LAC: the port tells which.
+                    // The source port identifies the LAC.
                     let from = SocketAddr::from(([127, 0, 0, 1], 10_000 + transmit.lac));
                     self.lns.handle_datagram(from, &transmit.octets);
                 }
@@ -149,7 +149,7 @@ fn a_check_finds_everything_alive_and_then_everything_dead() {
 #[test]
 fn a_configure_request_on_an_open_session_is_a_renegotiation() {
     let mut world = World::dialled(plan());
-    // The very request that opened LCP, word for word: on a good network nobody repeats it by accident.
+    // An exact copy of the request that opened LCP. An unimpaired network cannot have duplicated it.
     world.lns.send_to_all(&[
         0xff, 3, 0xc0, 0x21, 1, 1, 0, 14, 3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef,
     ]);

@@ -1,7 +1,9 @@
-//! The subscriber's side of PPP, written apart from the server's crate so that a mistake is not made twice.
+//! The load generator's PPP client. It is independent of the server's crate, so that the two do not share
+//! bugs.
 //!
-//! No automaton of RFC 1661 §4.1 here: a client that asks, answers, repeats and notices what a real one would
-//! notice (above all a negotiation that starts anew on an open link). Framing as L2TP carries it (RFC 2661 §5.1).
+//! It does not implement the automaton of RFC 1661 §4.1. It sends requests, replies and retransmissions, and
+//! detects what a real client would notice, above all a renegotiation on an open link. Frames have the format
+//! that L2TP carries (RFC 2661 §5.1).
 
 mod client;
 

@@ -1,4 +1,5 @@
-//! Two or three members, and one namespace that is both the LACs and the core.
+//! Network topology for the cluster forwarding benchmarks: two or three members, and one namespace for both
+//! the LACs and the core.
 //!
 //! ```text
 //!   "outside" --- 10.72.1.0/24 --- member 1 --+
@@ -6,7 +7,7 @@
 //!       +-------- 10.72.2.0/24 --- member 2 --+
 //! ```
 //!
-//! Three members reach each other through the outside instead, and use the fast path.
+//! Three members reach each other through "outside" instead, and use the fast path.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -31,7 +32,7 @@ pub const LNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 170
 pub const LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
 pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 
-/// Nothing answers the LNS after the sessions are up, so it must not ask.
+/// Disables keepalives, because the LAC stops responding once the sessions are up.
 const SECTIONS: &str = "[ppp]\necho_interval = \"0s\"\nauth = [\"pap\", \"ms-chap-v2\"]\n";
 const L2TP_LINES: &str = "hello_interval = \"0s\"";
 
@@ -39,7 +40,7 @@ const L2TP_LINES: &str = "hello_interval = \"0s\"";
 pub struct Member {
     id: u8,
     pub node: NodeUnderTest,
-    /// What it has sent to the outside.
+    /// Counts the packets that this member has sent to the outside namespace.
     arrivals: Counter,
     pub namespace: Namespace,
 }
@@ -52,12 +53,12 @@ pub struct Bed {
 }
 
 impl Bed {
-    /// Two members without the fast path.
+    /// Starts two members without the fast path.
     pub fn build(program: &Path, cores: &Cores) -> Result<Self> {
         Self::of(2, program, cores, lac::users())
     }
 
-    /// `users` has the `[[user]]` sections and any further ones.
+    /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
     pub fn of(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
         let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
@@ -128,13 +129,13 @@ impl Bed {
         Ok(bed)
     }
 
-    /// A socket on the outside.
+    /// Binds a UDP socket in the outside namespace.
     pub fn bind(&self, address: Ipv4Addr) -> Result<UdpSocket> {
         Ok(self.outside.enter(|| UdpSocket::bind((address, 0)))??)
     }
 
-    /// From now on the outside drops the packets for the LACs right after counting them, which costs the members' core least.
-    /// The LACs can still send from their address.
+    /// Makes the outside namespace drop packets for the LACs right after counting them, which minimizes the
+    /// cost on the members' CPU core. The LACs can still send.
     pub fn discard_arrivals(&self) -> Result<()> {
         self.outside.ip("rule add preference 2 lookup local")?;
         self.outside
@@ -178,7 +179,7 @@ impl Bed {
 }
 
 impl Member {
-    /// The CPU time of its process so far.
+    /// Returns the CPU time that the member's process has used.
     pub fn ran(&self) -> Result<Duration> {
         Ok(cpu::ran(self.node.daemon.pid().ok_or("a member has ended")?)?)
     }

@@ -1,4 +1,5 @@
-//! A LAC whose sessions are all of one kind. It speaks only until they are up.
+//! A benchmark LAC whose sessions are all plain, all sequenced or all MPPE. It stops responding once the
+//! sessions are up.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -12,14 +13,14 @@ use super::{Kind, Result};
 
 pub const SESSIONS: u16 = 100;
 
-/// The keys of the first `[[lac]]`, and a second one.
+/// Configuration: the keys of the first `[[lac]]` section, followed by a second section.
 pub const PROFILES: &str =
     "host_name = \"Mppe\"\nmppe = \"required\"\n\n[[lac]]\nname = \"others\"\nhost_name = \"*\"";
 
-/// It includes the cluster's first election.
+/// Includes the time for the cluster's first election.
 const DIAL_LIMIT: Duration = Duration::from_secs(60);
 
-/// The subscribers send nothing by themselves after a silence of this length.
+/// Negotiation is considered finished after this time without a datagram.
 const SILENCE: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -133,8 +134,8 @@ impl Lac {
         self.lac.line.calls.values().map(|call| call.client.address())
     }
 
-    /// `count` data messages from the sessions in turn. `packet` makes an IPv4 packet from a subscriber's address. An MPPE
-    /// message can be sent only once, so none is repeated.
+    /// Builds `count` data messages, round-robin over the sessions. `packet` builds an IPv4 packet from a
+    /// subscriber's address. An MPPE message can be sent only once, so none is repeated.
     pub fn data_messages(&mut self, count: usize, packet: impl Fn(Ipv4Addr) -> Vec<u8>) -> Vec<Vec<u8>> {
         let line = &mut self.lac.line;
         let tunnel = line.connection.peer().tunnel.expect("the tunnel is up");

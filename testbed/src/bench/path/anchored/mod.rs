@@ -26,16 +26,16 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 /// Bytes of the IP packets: small ones, and the largest that MPPE carries over PPPoE.
 const SIZES: [usize; 2] = [64, 1_488];
 
-/// Packets of one measurement.
+/// Packets per measurement.
 const PACKETS: u64 = 100_000;
 
-/// Packets in flight at most. A TUN queue holds them all.
+/// Maximum packets in flight. They all fit in a TUN queue.
 const WINDOW: u64 = 384;
 
 /// Packets that have not arrived after this time without progress count as lost.
 const STALL: Duration = Duration::from_millis(200);
 
-/// A run fails if a case loses more than this part of its packets.
+/// A run fails if a case loses more than this fraction of its packets.
 const LOSS_MAX: f64 = 0.05;
 
 /// What kind of session a case uses.
@@ -70,14 +70,14 @@ struct Row {
     #[serde(flatten)]
     case: Case,
     packets_per_second: Range,
-    /// To plain sessions of the same round, direction and size.
+    /// Packet rate relative to plain sessions of the same round, direction and size.
     ratio: Range,
     owner_cpu_ns: f64,
     other_cpu_ns: f64,
     loss: f64,
 }
 
-/// What [`anchored`] has measured.
+/// Result of [`anchored`].
 #[derive(Debug, Serialize)]
 pub struct AnchoredResult {
     rows: Vec<Row>,
@@ -136,7 +136,7 @@ fn measure(bed: &Bed, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Rea
     let [owner, other] = bed.owner_and_other(lac.name())?;
     bed.route_to(if case.passed { other } else { owner })?;
     let mut load = |packets| load(lac, core, case, packets);
-    // The members confirm their datagram path meanwhile.
+    // Warm-up packet, during which the members confirm their inter-node forwarding path.
     drop(payload_of_one(bed, &load(1)?));
     let payload = payload_of_one(bed, &load(1)?)?;
     let load = load(PACKETS)?;
@@ -162,7 +162,7 @@ fn payload_of_one(bed: &Bed, load: &Load) -> Result<u64> {
     }
 }
 
-/// Single datagrams that take turns among the LAC's sessions.
+/// Builds a load of single datagrams, round-robin over the LAC's sessions.
 fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Load> {
     let (socket, messages) = if case.upstream {
         let packet = |own| packet::udp(SocketAddrV4::new(own, SINK.port()), SINK, 0, case.bytes, &[]);

@@ -1,4 +1,4 @@
-//! A loop through one server.
+//! Network topology for `bench --ethernet`: a frame loop through one server.
 //!
 //! ```text
 //!   peer --- trunk ------------ host 1 --+
@@ -34,12 +34,12 @@ use super::{Case, Result};
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
 
-/// Frames in the loop. An interface holds 256.
+/// Frames in the loop. An interface queues up to 256.
 const FRAMES: u32 = 192;
 const SETTLE: Duration = Duration::from_millis(200);
 const TIME: Duration = Duration::from_secs(1);
 
-/// What ends the pseudowire.
+/// The implementation that terminates the pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Server {
@@ -57,7 +57,7 @@ pub struct Reading {
 }
 
 pub struct Bed {
-    /// The peer's node first.
+    /// The first node is the peer.
     nodes: Vec<NodeUnderTest>,
     qemu: Option<ProcessGroup>,
     threads: Threads,
@@ -147,7 +147,7 @@ impl Bed {
         second.ip(&route)?;
         self.expect(1, "pseudowires", " up ")?;
         let arrivals = Counter::open(second, "trunk")?;
-        // A first frame resolves the next hops and confirms the members' datagram path.
+        // A first frame resolves the next hops and confirms the members' inter-node forwarding path.
         for count in [1, FRAMES - 1] {
             let port = Port::open(first, "trunk", None)?;
             (0..count).for_each(|number| {
@@ -196,7 +196,8 @@ impl Bed {
             .join("\n")
     }
 
-    /// Waits until a command prints `text` on one of the nodes. QEMU is no node.
+    /// Waits until `command` prints `text` on the node with index `node`. Does nothing if QEMU takes that
+    /// node's place.
     fn expect(&self, node: usize, command: &str, text: &str) -> Result<()> {
         let Some(node) = self.nodes.get(node) else {
             return Ok(());
@@ -256,7 +257,7 @@ impl Bed {
         Ok(())
     }
 
-    /// A bridge joins QEMU's TAP interface to the trunk.
+    /// Starts QEMU and bridges its TAP interface to the trunk.
     fn start_qemu(&mut self, cores: &Cores) -> Result<()> {
         let (host, options) = (
             &self.hosts[0],
@@ -281,7 +282,7 @@ fn pid(group: &ProcessGroup) -> u32 {
     group.pid().as_raw().cast_unsigned()
 }
 
-/// Lays the cables, and gives each end a thread that receives for it.
+/// Creates the veth pairs and gives each end a NAPI thread.
 fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<Threads> {
     let (mut near, mut far) = (Vec::new(), vec![(peer, "trunk")]);
     let cable = |ends: [&Namespace; 2], name: &str, mtu: u16, net: Option<usize>| -> Result<()> {

@@ -1,7 +1,9 @@
-//! The frame rate of one static Ethernet pseudowire per core: of QEMU, of a single node, and of a cluster.
+//! `bench --ethernet`: frames per second and core of one static Ethernet pseudowire, for QEMU, a single node
+//! and a cluster.
 //!
-//! A fixed number of frames circulates between the server and a second Holdfast that forwards in XDP on another core. The rate per
-//! core divides the frames by all CPU time of the server, including the kernel's threads that receive for its interfaces.
+//! A fixed number of frames circulates between the server and a second Holdfast that forwards in XDP on
+//! another core. The rate per core divides the frames by all CPU time of the server, including the NAPI
+//! threads of its interfaces.
 
 mod bed;
 
@@ -35,11 +37,11 @@ struct Row {
     case: Case,
     frames_per_second: Range,
     frames_per_cpu_second: Range,
-    /// Of the latter, to QEMU's in the same round, direction and size.
+    /// `frames_per_cpu_second` relative to QEMU in the same round, direction and size.
     ratio: Range,
 }
 
-/// What [`ethernet`] has measured.
+/// Result of [`ethernet`].
 #[derive(Debug, Serialize)]
 pub struct EthernetResult {
     rows: Vec<Row>,

@@ -20,27 +20,29 @@ use super::traffic::{Frame, Traffic};
 
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/mix.bpf.o");
-/// Of both far ends.
+/// Interface name in both the LAC and the core namespace.
 const INTERFACE: &str = "eth0";
-/// The veth pair through which the generator's frames circle.
+/// The veth pair through which the generator's frames loop.
 const LOOP_OUT: &str = "loop0";
 const LOOP_IN: &str = "loop1";
-/// The broadcast address of that pair, which needs no ARP.
+/// The broadcast address of the loop's veth pair. A broadcast needs no ARP.
 const LOOP_BROADCAST: &str = "192.0.2.3:9";
-/// They are sent in one system call: with fewer than 16, a kernel without preemption never leaves the loop's thread.
+/// Number of looping frames. One system call sends them all, because with fewer than 16 in the loop a kernel
+/// without preemption never leaves the loop's thread.
 const CIRCLING_FRAMES: usize = 40;
-/// Their payload at the start. A frame cannot grow beyond the size that it had then.
+/// Initial payload size of the looping frames. A frame cannot grow beyond its initial size.
 const CIRCLING_BYTES: usize = 1_472;
 
-/// Frames that arrive together, unless they would have to wait longer than [`GROUP_NS_MAX`].
+/// Frames sent as one group, unless collecting them would take longer than [`GROUP_NS_MAX`].
 const GROUP_FRAMES: f64 = 64.0;
 const GROUP_NS_MAX: f64 = 500_000.0;
-/// The far ends poll every 100 µs while frames arrive. Otherwise the server would pay for waking their threads, which it
-/// does not do with a NIC.
+/// Makes the LAC and core interfaces poll every 100 µs while frames arrive. Otherwise the server would spend
+/// CPU time on waking their threads, a cost that it does not have with a NIC.
 const POLLING: &str =
     "cd /sys/class/net/eth0 && echo 100000 > gro_flush_timeout && echo 100 > napi_defer_hard_irqs";
 
-/// Sets up the far ends, and adds the veth pair with a thread on the cores of the load.
+/// Configures the LAC and core interfaces, and adds the loop's veth pair with a NAPI thread on the load's
+/// cores.
 pub fn prepare(bed: &Bed, cores: &Cores) -> Result<()> {
     for end in [&bed.lac, &bed.core] {
         run(end.command("sh").args(["-c", POLLING]))?;
@@ -135,7 +137,7 @@ impl Generator {
         Ok(())
     }
 
-    /// Of the mixed traffic and of the downloads.
+    /// Returns the counters of the mixed traffic and of the downloads.
     pub fn counted(&self) -> Result<[Counted; 2]> {
         let of = |[.., sent, received, received_bytes]: [u64; 8]| Counted {
             sent: sent as f64,

@@ -28,30 +28,31 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 
 const SUBSCRIBERS: u32 = 2_000;
 const TUNNELS: u32 = 100;
-/// One in so many subscribers uses IPv6.
+/// Every Nth subscriber uses IPv6.
 const IPV6_EVERY: usize = 3;
 /// The downstream rate limit of each subscriber, in bit/s.
 const RATE: f64 = 50e6;
 /// The burst is 10 ms for every server, so that the downloads soon reach their limit.
 const POLICY: &str =
     "policy = 'line'\n[[policy]]\nname = 'line'\nrate_down = '50M'\nrate_up = '20M'\nburst_down = 62500\n";
-/// It is never full.
+/// An aggregate rate limit that the load never reaches.
 const AGGREGATE: &str = "[[aggregate]]\nname = 'all'\nrate_down = '100G'\nrate_up = '100G'\n";
-/// A download with a rate limit sends at this multiple of it, until its window is full.
+/// A rate-limited download sends at this multiple of its limit, until its window is full.
 const EAGERNESS: f64 = 1.15;
 /// The load is raised until the server's core is this busy.
 const BUSY_PERCENT: f64 = 80.0;
-/// The generator has a limit too, which the fast path can exceed. The load stays below this part of the most that was delivered.
+/// The fast path can outrun the generator, so the load stays below this fraction of the highest delivered
+/// load.
 const HEADROOM: f64 = 0.9;
 const CALIBRATION_STEPS: u32 = 6;
 const CALIBRATION: Duration = Duration::from_millis(400);
 /// The time in which the downloads reach their limit.
 const SETTLE: Duration = Duration::from_millis(300);
-/// The generator goes on for this long after a measurement, and then rests for as long.
+/// The generator runs this long past a measurement, and then pauses for the same time.
 const SLACK: Duration = Duration::from_millis(50);
 const MEASURED: Duration = Duration::from_secs(3);
 
-/// What is measured.
+/// The server and configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Subject {
@@ -61,7 +62,7 @@ enum Subject {
     Unlimited,
     /// Without rate limits and IPv6.
     L2tpns,
-    /// The program of `--baseline`, without the aggregate.
+    /// The `--baseline` binary, without the aggregate.
     BaselineLimited,
     BaselineUnlimited,
 }
@@ -72,7 +73,7 @@ impl Subject {
     }
 }
 
-/// What is sent.
+/// The traffic: the full mix, or only downloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Workload {
@@ -161,7 +162,7 @@ fn start(
     if let Server::Holdfast(node) = &server {
         fast::move_to_ipv6(members.iter_mut().step_by(IPV6_EVERY), node)?;
     }
-    // It fails if the fast path is configured but not running.
+    // Fails if the fast path is configured but not running.
     fast::by_kernel(&server)?;
     let generator = Generator::attach(bed, &Traffic::of(bed, &members)?)?;
     Ok((server, sessions, generator))

@@ -1,4 +1,4 @@
-//! The figures of `bench --isp-mix`, and the ratios between them.
+//! Formats the results of `bench --isp-mix` and the ratios between them.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::super::results::Range;
 use super::Subject::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
 use super::Workload::{self, Downloads, Mix};
 
-/// What a server with rate limits is compared with.
+/// The comparisons printed for a server with rate limits.
 const RATIOS: [(&str, Workload, Subject); 4] = [
     ("mix, against l2tpns", Mix, L2tpns),
     ("mix, against no rate limits", Mix, Unlimited),
@@ -20,7 +20,7 @@ const RATIOS: [(&str, Workload, Subject); 4] = [
     ),
 ];
 
-/// One server under one workload. Only packets that it forwarded count.
+/// Result of one server under one workload. The rates include only forwarded packets.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Measured {
     pub subject: Subject,
@@ -29,14 +29,14 @@ pub(super) struct Measured {
     pub packets_per_cpu_second: f64,
     pub bits_per_cpu_second: f64,
     pub busy_percent: f64,
-    /// Of the planned packet rate, with all downloads exactly at their limit.
+    /// Delivered packets in percent of the planned rate, which has all downloads exactly at their limit.
     pub delivered_percent: f64,
-    /// The downloads' part of all bytes.
+    /// The downloads' share of all bytes.
     pub download_share_percent: f64,
     pub mixed_loss_percent: f64,
 }
 
-/// What [`super::isp_mix`] has measured, in the order of the rounds.
+/// Results of [`super::isp_mix`], in round order.
 #[derive(Debug, Default, Serialize)]
 pub struct MixResult {
     measurements: Vec<Measured>,

@@ -1,4 +1,4 @@
-//! The packets of the mix.
+//! Builds the frames for `bench --isp-mix`.
 
 use super::super::bed::Bed;
 use super::super::cell::Direction::{self, Down, Up};
@@ -6,7 +6,7 @@ use super::super::packet::{ENCAPSULATION, HEADERS};
 use super::super::wheel::{HEAD, Load, Member};
 use super::Result;
 
-/// The IP packets that each subscriber sends and receives in turn, beside the downloads.
+/// Direction and size of the IP packets that each subscriber cycles through, in addition to the downloads.
 const MIXED: [(Direction, u16); 8] = [
     (Down, 1_400),
     (Up, 64),
@@ -51,7 +51,7 @@ impl Traffic {
     }
 }
 
-/// One frame for each member.
+/// Builds one frame per session.
 fn frames(bed: &Bed, members: &[Member], direction: Direction, octets: u16) -> Result<Vec<Frame>> {
     let load = Load {
         direction,

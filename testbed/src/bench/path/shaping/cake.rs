@@ -12,7 +12,8 @@ use holdfast_lab::image::Image;
 use super::super::bed::{Bed, POOL};
 use super::Result;
 
-/// Shapes both directions at this rate in Mbit/s, for as long as the guest exists. The bed is of no other use afterwards.
+/// Shapes both directions to `rate` Mbit/s until the guest is dropped. The topology cannot be reused
+/// afterwards.
 pub fn start(bed: &Bed, rate: u32, folder: &Path) -> Result<Guest> {
     for tap in 0..2 {
         bed.server.ip(&format!("tuntap add tap{tap} mode tap"))?;

@@ -19,13 +19,13 @@ const HEADERS: usize = 28;
 /// A reply that takes longer counts as lost.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// What the flows take of the rate limit, in bit/s.
+/// Total rate of the flows, in bit/s.
 pub const RATE: f64 = ((KINDS[0].0 + KINDS[1].0) * FLOWS / 2 * 8) as f64 / INTERVAL.as_secs_f64();
 
 /// The sockets of all flows: first the subscriber's ends, then those in the core.
 pub struct Calls(Vec<UdpSocket>);
 
-/// What all flows have measured together.
+/// Round-trip times and loss of all flows together.
 pub struct Replies {
     sent: u32,
     /// Sorted.
@@ -69,7 +69,7 @@ impl Calls {
         Ok(Replies { sent, round_trips })
     }
 
-    /// Echoes in the core and times the replies, until so long after `begun`.
+    /// Echoes packets in the core and times the replies, until `begun + until`.
     fn receive(&self, begun: Instant, until: Duration, round_trips: &mut Vec<Duration>) -> io::Result<()> {
         let mut ready = Vec::from_iter(
             self.0

@@ -19,12 +19,12 @@ use super::super::packet::{ENCAPSULATION, inner_packet};
 pub const DELAY: Duration = Duration::from_millis(10);
 /// The length of the DSLAM's queue.
 const FIFO: Duration = Duration::from_millis(200);
-/// How soon the end is noticed.
+/// How often an idle line checks the stop flag.
 const TICK: Duration = Duration::from_millis(100);
-/// Packets that are read from one side before the other has its turn.
+/// Maximum packets read from one side before switching to the other.
 const BATCH: usize = 64;
 
-/// See the module. Both ends are non-blocking.
+/// An emulated subscriber line. `device` and `socket` must be non-blocking.
 pub struct Line<'a> {
     pub device: &'a SyncDevice,
     pub socket: &'a UdpSocket,
@@ -78,7 +78,7 @@ impl Line<'_> {
         Ok(())
     }
 
-    /// When the DSLAM has sent a packet that arrives now. `None` if its queue is full.
+    /// Returns when the DSLAM finishes sending a packet that arrives now, or `None` if its queue is full.
     fn transmit(&self, busy_until: &mut Instant, bytes: usize) -> Option<Instant> {
         let now = Instant::now();
         let time = self.sync.map_or(0, |rate| bytes as u64 * 8_000_000_000 / rate);

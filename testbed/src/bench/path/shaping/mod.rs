@@ -1,4 +1,4 @@
-//! `bench --shaping`: what a transfer at the rate limit does to the calls of the same subscriber.
+//! `bench --shaping`: how a transfer at the rate limit affects the same subscriber's voice calls.
 //!
 //! The kernel's TCP and 16 thin flows share one session, over a line with a round-trip time of 20 ms.
 
@@ -33,15 +33,15 @@ use super::tcp;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const DEVICE: &str = "line0";
-/// TCP's payload is then at most 96.5 % of the rate.
+/// With this MTU, TCP goodput is at most 96.5 % of the rate limit.
 const MTU: u16 = 1_492;
-/// The start of a transfer, which counts only in the cases with a DSLAM.
+/// The start of a transfer. Only the cases with a DSLAM report results from this period.
 const WARM_UP: Duration = Duration::from_secs(2);
 const MEASURED: Duration = Duration::from_secs(10);
-/// The calls alone, before each transfer.
+/// How long the voice calls are measured on the idle line before each transfer.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// What enforces the rate.
+/// The mechanism that enforces the rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shaper {
     Fast,
@@ -49,7 +49,8 @@ enum Shaper {
     Cake,
     /// The fast path with `rate_mode = "police"`.
     Police,
-    /// An aggregate with this one session, on the fast path. The session has a high weight, so that the level must be found.
+    /// An aggregate with only this session, on the fast path. The session has a high weight, so the aggregate
+    /// must converge on the right rate per unit of weight.
     Aggregate,
 }
 
@@ -69,16 +70,16 @@ struct Case {
 #[derive(Debug, Serialize)]
 struct Row {
     case: String,
-    /// TCP's payload, of what the calls leave of the rate.
+    /// TCP goodput in percent of the rate limit minus the voice traffic.
     goodput_percent: f64,
     retransmissions: u64,
-    /// The round-trip time of the calls, above their median on the idle line.
+    /// Median round-trip time of the voice calls, minus their median on the idle line.
     added_median_ms: f64,
     added_p99_ms: f64,
     call_loss_percent: f64,
 }
 
-/// What [`shaping`] has measured.
+/// Result of [`shaping`].
 #[derive(Debug, Serialize)]
 pub struct ShapingResult {
     rows: Vec<Row>,
@@ -190,7 +191,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         .then(|| cake::start(&bed, rate, folder.path()))
         .transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
-    // It fails if the fast path is configured but not running.
+    // Fails if the fast path is configured but not running.
     if kind == Kind::Fast {
         super::fast::by_kernel(&server)?;
     }

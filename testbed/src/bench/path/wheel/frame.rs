@@ -1,4 +1,4 @@
-//! The frames of the wheel, as `testbed/bpf/wheel.bpf.c` puts them together.
+//! Builds the per-session frame templates for `testbed/bpf/wheel.bpf.c`.
 
 use std::net::{IpAddr, SocketAddrV4, SocketAddrV6};
 
@@ -9,44 +9,44 @@ use super::super::bed::{Bed, CORE, CORE6, SERVER, SINK, SINK6, hardware_address,
 use super::super::cell::Direction;
 use super::super::packet::{HEADERS, PPP_IPV6, data_message, udp, udp6};
 
-/// `struct session`, and the first octets of a frame in it.
+/// Size of `struct session`. Its first `HEAD` bytes are the frame template.
 pub const SESSION: usize = 120;
 pub const HEAD: usize = 104;
-/// Where the UDP checksum stands in an IPv4 packet.
+/// Position of the UDP checksum in an IPv4 packet.
 const UDP_SUM: std::ops::Range<usize> = HEADERS - 2..HEADERS;
-/// Where the protocol stands in a data message.
+/// Position of the PPP protocol field in a data message.
 const PPP_PROTOCOL: std::ops::Range<usize> = 8..10;
-/// What a frame is of.
+/// EtherTypes.
 const IPV4: [u8; 2] = [0x08, 0x00];
 const IPV6: [u8; 2] = [0x86, 0xdd];
-/// Of all that is inside.
+/// Source and destination port of all inner packets.
 const PORT: u16 = SINK.port();
 
-/// Who sends and receives.
+/// A subscriber whose packets are looped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
     pub address: IpAddr,
-    /// His session; without one his packets are nobody's but the kernel's.
+    /// The subscriber's session. `None` for plain kernel routing without L2TP.
     pub ids: Option<CallIds>,
 }
 
-/// What is to go round.
+/// The traffic in the loop.
 #[derive(Clone, Copy, Debug)]
 pub struct Load<'a> {
     pub direction: Direction,
-    /// Of an inner packet.
+    /// Size of an inner packet.
     pub octets: u16,
-    /// One after the other.
+    /// The frames rotate through these subscribers.
     pub members: &'a [Member],
 }
 
 impl Load<'_> {
-    /// Whether it is L2TP when it reaches the server.
+    /// Whether the frames have L2TP headers when they reach the server.
     pub fn is_tunnelled(&self) -> bool {
         self.direction == Direction::Up && self.members.iter().any(|member| member.ids.is_some())
     }
 
-    /// What the program has to know.
+    /// Builds the entries of the XDP program's `sessions` map.
     pub fn sessions(&self, bed: &Bed) -> Result<Vec<[u8; SESSION]>> {
         let (near, far) = match self.direction {
             Direction::Up => ("access", &bed.lac),
@@ -62,7 +62,7 @@ impl Load<'_> {
         Ok(self.sessions_behind(&ethernet))
     }
 
-    /// The same with these Ethernet addresses, to and from.
+    /// Like [`Self::sessions`], with the given destination and source MAC addresses.
     pub fn sessions_behind(&self, ethernet: &[u8]) -> Vec<[u8; SESSION]> {
         let members = self.members.iter().zip(0..);
         members
@@ -72,7 +72,7 @@ impl Load<'_> {
 
     fn session(&self, ethernet: &[u8], member: &Member, number: u32) -> [u8; SESSION] {
         let mut packet = self.inner(member.address, &number.to_ne_bytes());
-        // By what it is known when it has come through.
+        // The fields that the XDP program expects in the forwarded packet.
         let (address, ids, port) = match &member.ids {
             Some(ids) if self.direction == Direction::Down => lac_side(ids),
             _ => (packet_source(&packet), [0; 4], [0; 2]),
@@ -89,7 +89,7 @@ impl Load<'_> {
         session
     }
 
-    /// A packet of or for a subscriber.
+    /// Builds an inner packet from or to a subscriber.
     fn inner(&self, subscriber: IpAddr, payload: &[u8]) -> Vec<u8> {
         let octets = usize::from(self.octets);
         match subscriber {
@@ -111,12 +111,12 @@ impl Load<'_> {
     }
 }
 
-/// The four octets by which the program tells sources apart.
+/// Returns the four source address bytes that the XDP program compares.
 fn packet_source(packet: &[u8]) -> [u8; 4] {
     *packet[12..].first_chunk().expect("a header is longer")
 }
 
-/// The LAC's packet around a subscriber's, without a checksum outside, as LACs send data.
+/// Encapsulates a subscriber's packet as a LAC does, without an outer UDP checksum.
 fn wrap(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
     let mut message = data_message(ids, packet);
     if packet[0] >> 4 == 6 {
@@ -127,7 +127,7 @@ fn wrap(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
     outer
 }
 
-/// Address, ids and port to which the server sends what is for a session.
+/// Returns the LAC address, IDs and port of a session's downstream packets.
 fn lac_side(ids: &CallIds) -> ([u8; 4], [u8; 4], [u8; 2]) {
     let [tunnel, session] = [ids.tunnel, ids.session].map(u16::to_be_bytes);
     let lac = lac_address(ids.lac);
@@ -142,7 +142,7 @@ fn lac_side(ids: &CallIds) -> ([u8; 4], [u8; 4], [u8; 2]) {
 pub mod tests {
     use super::*;
 
-    /// Someone with a session through the second LAC.
+    /// Returns a subscriber with a session on the second LAC.
     pub fn member(number: u8) -> Member {
         Member {
             address: IpAddr::from([100, 64, 0, number]),

@@ -1,13 +1,14 @@
-//! Load for a server that forwards faster than any program can send: a wheel of frames.
+//! Loops a fixed set of frames through the server, to saturate a server that is faster than any generator.
+//! Case names and the XDP program call this loop a "wheel".
 //!
 //! ```text
-//!   LACs ---- the server ---- core          some frames, each time as the next session's
+//!   LACs ---- the server ---- core          each pass rewrites a frame for the next session
 //!     ^                         |
-//!     +--- testbed/bpf, XDP ----+           or the other way round
+//!     +--- testbed/bpf, XDP ----+           or in the opposite direction
 //! ```
 //!
-//! Nothing is lost for want of room, so what comes round in a second is what the server can do. What it costs is the time of all threads that
-//! do something for it, those that receive for its interfaces among them.
+//! No queue overflows, so the passes per second are the server's capacity. The cost is the CPU time of all
+//! threads that work for the server, including the NAPI threads of its interfaces.
 
 mod frame;
 mod program;
@@ -29,43 +30,44 @@ pub use frame::{HEAD, Load, Member};
 pub use program::is_compiled_from;
 pub use threads::Threads;
 
-/// Frames in the wheel. An interface of the bed holds 256, and a packet thread takes 64 at once.
+/// Frames in the loop. An interface queues up to 256, and a packet thread reads 64 per batch.
 const FRAMES: u64 = 192;
-/// With fewer the server has not always had a batch before it.
+/// With fewer frames left in the loop, the server did not always have a full batch, so the result is invalid.
 const FRAMES_LEAST: u64 = 64;
-/// Frames that join one after the other; then the others get a little time.
+/// Frames injected back to back before each short pause.
 const JOIN: u64 = 16;
 const JOIN_PAUSE: Duration = Duration::from_micros(200);
-/// The port at which a frame joins the load.
+/// Destination port that marks a frame as newly injected.
 const NEW_PORT: u16 = 4001;
-/// Before anything is measured.
+/// Wait before the measurement starts.
 const SETTLE: Duration = Duration::from_millis(200);
-/// Between the end of the measurement and that of the wheel.
+/// How long the loop keeps running after the measurement.
 const SLACK: Duration = Duration::from_millis(150);
-/// How long a server may keep frames to itself after that, and how often they are counted.
+/// How long to wait for the server to emit the remaining frames after the loop has stopped.
 const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(10);
-/// How often a wheel that ran dry is filled anew.
+/// Maximum runs, if the loop loses too many frames.
 const ATTEMPTS: u32 = 3;
 
-/// What a wheel showed.
+/// Result of a frame loop measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Turned {
-    /// Packets a second; absent if the server lost so many that it had not always work.
+    /// Packets per second. `None` if so many frames were lost that the server was not always busy.
     pub rate: Option<f64>,
-    /// Nanoseconds of processor time that the server took for a packet.
+    /// The server's CPU time per packet, in nanoseconds.
     pub cost: f64,
-    /// Percent of the time that its threads ran, and the far ends'.
+    /// CPU use of the server's threads in percent. `far_busy` covers the threads of the LAC and core
+    /// interfaces.
     pub near_busy: f64,
     pub far_busy: f64,
-    /// Packets that the server forwarded from the first to the last, and how many of them were not as they should be.
+    /// Total packets forwarded. `strange` counts those that came out with the wrong session or address.
     pub forwarded: u64,
     pub strange: u64,
-    /// Frames that were still there in the end.
+    /// Frames still in the loop at the end.
     pub left: u64,
 }
 
-/// Turns a wheel through the server with this process, or through the kernel alone.
+/// Loops frames through the server with PID `server`, or through plain kernel routing if it is `None`.
 pub fn turn(
     bed: &Bed,
     threads: &Threads,
@@ -110,7 +112,7 @@ fn turn_once(
     let end = last_state(&wheel)?;
     let packets = after.turned - before.turned;
     let [near, far] = [0, 1].map(|end| (now_used[end] - used[end]).as_secs_f64());
-    // A process that slept too long has measured the end, too.
+    // If this thread overslept, the loop stopped during the measurement, which invalidates it.
     let is_whole = end.left >= FRAMES_LEAST && after.left == 0;
     let rate = packets as f64 / wall.as_secs_f64();
     Ok(Turned {
@@ -124,7 +126,7 @@ fn turn_once(
     })
 }
 
-/// Waits until the wheel has stopped and every frame has come out of the server.
+/// Waits until the loop has stopped and every frame has left the server.
 fn last_state(wheel: &Program) -> Result<State> {
     std::thread::sleep(SLACK);
     let deadline = Instant::now() + PATIENCE;
@@ -137,7 +139,7 @@ fn last_state(wheel: &Program) -> Result<State> {
     }
 }
 
-/// Sends frames to the wheel from the server's host.
+/// Injects the frames into the loop from the server's namespace.
 fn fill(server: &Namespace, load: &Load<'_>) -> Result<()> {
     let io = |source| Error::io("the frames of the wheel", source);
     let mut to = match load.direction {

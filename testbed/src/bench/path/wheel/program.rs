@@ -1,4 +1,4 @@
-//! The wheel's program (`testbed/bpf`) as the kernel has it.
+//! Loads and attaches the frame loop's XDP program (`testbed/bpf/wheel.bpf.c`).
 
 use std::time::Duration;
 
@@ -17,29 +17,29 @@ use super::frame::SESSION;
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/wheel.bpf.o");
 const PROGRAM: &str = "wheel";
-/// Sessions that the program has room for.
+/// Capacity of the program's `sessions` map.
 const SESSIONS_MAX: usize = 4096;
-/// Of both far ends.
+/// Interface name in both the LAC and the core namespace.
 const INTERFACE: &str = "eth0";
 
-/// A wheel that turns; it stops after its time, or when this is dropped.
+/// The loaded XDP program. The loop stops at its time limit or when this is dropped.
 pub struct Program {
     program: Ebpf,
     states: Array<MapData, [u64; 5]>,
 }
 
-/// What the program has counted.
+/// The XDP program's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct State {
-    /// Frames that have come round, and those that were not as they should be.
+    /// Completed passes. `strange` counts frames with the wrong session or address.
     pub turned: u64,
     pub strange: u64,
-    /// Frames that still came when the time was over.
+    /// Frames that arrived after the time limit.
     pub left: u64,
 }
 
 impl Program {
-    /// Has the kernel take the program. It runs for so long from its first frame on.
+    /// Loads the program into the kernel. It runs for `limit` after its first frame.
     pub fn load(load: &Load<'_>, sessions: &[[u8; SESSION]], limit: Duration) -> Result<Self> {
         expect_that((1..=SESSIONS_MAX).contains(&sessions.len()), || {
             format!("{} sessions for a wheel", sessions.len())
@@ -65,11 +65,11 @@ impl Program {
         Ok(loaded)
     }
 
-    /// Puts the wheel between two far ends: what arrives at the first leaves by the second.
+    /// Attaches the program: frames that arrive in `from` are sent out again from `to`.
     pub fn join(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
         let out = self.program.map_mut("out").expect("the object has it");
         let mut out = DevMap::try_from(out).map_err(refused)?;
-        // An interface is known by its number to who is in its namespace.
+        // An interface index is valid only in its namespace.
         to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?
             .map_err(refused)?;
         let wheel = self.xdp()?;
@@ -124,7 +124,8 @@ mod tests {
     use super::*;
     use holdfast_lab::load_generator::CallIds;
 
-    /// What the server sends a LAC for a subscriber, in a session of this number; `named` is whose the packet inside is.
+    /// Builds a downstream frame for `session`, whose inner packet belongs to the subscriber with index
+    /// `named`.
     fn frame(session: u16, named: u32) -> Vec<u8> {
         let ids = CallIds {
             peer_tunnel: 0x0102,

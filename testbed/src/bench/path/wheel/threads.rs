@@ -1,5 +1,5 @@
-//! All that works for the server on its core, and for the far ends on another: also what the kernel does for their interfaces, which gets
-//! threads of its own (threaded NAPI), so that it can be kept apart and its time be read.
+//! Enables threaded NAPI and pins the receive threads: the server's to its core, those of the LAC and core
+//! interfaces to other cores. This separates the kernel's receive work and makes its CPU time measurable.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use super::super::bed::Bed;
 use super::super::cores::{self, Cores};
 use super::super::cpu;
 
-/// The kernel's threads, by their ids.
+/// IDs of the kernel threads that work for the server (`near`) and for its peers (`far`).
 #[derive(Debug)]
 pub struct Threads {
     near: Vec<u32>,
@@ -22,15 +22,15 @@ pub struct Threads {
 }
 
 impl Threads {
-    /// Gives the bed's interfaces threads for as long as it lives.
+    /// Gives each interface of the topology a pinned NAPI thread.
     pub fn pin(bed: &Bed, cores: &Cores) -> Result<Self> {
-        // An interface that does not sum up has nothing to do there that a thread could.
+        // A veth uses NAPI only if GRO is on.
         bed.set_far_offload(true)?;
         let near = [(&bed.server, "access"), (&bed.server, "core")];
         Self::of(&near, &[(&bed.lac, "eth0"), (&bed.core, "eth0")], cores)
     }
 
-    /// The same for any interfaces that have GRO.
+    /// Like [`Self::pin`], for any interfaces that have GRO on.
     pub fn of(near: &[(&Namespace, &str)], far: &[(&Namespace, &str)], cores: &Cores) -> Result<Self> {
         let threads = |interfaces: &[(&Namespace, &str)], cores| -> Result<Vec<u32>> {
             interfaces
@@ -39,7 +39,7 @@ impl Threads {
                 .collect()
         };
         let (mut near, far) = (threads(near, &cores.server)?, threads(far, &cores.others)?);
-        // Soft interrupts that are too much for whom they interrupt.
+        // Include softirq work that the kernel defers to ksoftirqd.
         for core in &cores.server {
             let name = format!("ksoftirqd/{core}");
             near.extend(kernel_threads(|own| own == name));
@@ -57,7 +57,8 @@ impl Threads {
             })
     }
 
-    /// Processor time up to now: of what works for the server, its process included, and for the far ends.
+    /// Returns the cumulative CPU time of the server side, including the processes in `server`, and of the
+    /// peer side.
     pub fn used(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
         let sum = |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::ran).sum::<Result<Duration>>();
         Ok([
@@ -67,7 +68,7 @@ impl Threads {
     }
 }
 
-/// Has a thread receive for an interface, on these cores.
+/// Enables threaded NAPI on an interface, pins the new thread to `cores`, and returns its ID.
 fn thread_of(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<u32> {
     let name = format!("napi/{interface}-");
     let all = || kernel_threads(|own| own.starts_with(&name));
@@ -75,7 +76,7 @@ fn thread_of(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<
     let switch = format!("echo 1 > /sys/class/net/{interface}/threaded");
     run(namespace.command("sh").args(["-c", &switch]))?;
     let new: Vec<u32> = all().difference(&before).copied().collect();
-    // Interfaces in others' namespaces may have this name.
+    // An interface in another namespace may have the same name.
     let [thread] = new[..] else {
         return Err(Error::unmet(format!(
             "{} new threads receive for an interface {interface}",
@@ -83,13 +84,13 @@ fn thread_of(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<
         )));
     };
     cores::pin_thread(thread, cores)?;
-    // Where others work on the machine too, `nice` in front of the bench is for all that is measured.
+    // On a shared machine, running the benchmark under `nice` must affect all measured threads.
     let niceness = cpu::own_niceness()?.to_string();
     run(Command::new("renice").args(["-n", &niceness, "-p", &thread.to_string()]))?;
     Ok(thread)
 }
 
-/// Threads of the kernel by their names.
+/// Returns the IDs of the kernel threads whose names match.
 fn kernel_threads(is_meant: impl Fn(&str) -> bool) -> BTreeSet<u32> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

@@ -1,4 +1,5 @@
-//! Numbered frames across pseudowires: broadcasts in both directions, and unicast to a far host that has fallen silent.
+//! Test traffic for pseudowires: frames with serial numbers, as broadcasts in both directions and as unicast
+//! to a remote host that has stopped sending.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::UdpSocket;
@@ -31,7 +32,7 @@ pub enum End {
     Peer(UdpSocket, u32, Option<u32>),
 }
 
-/// Runs until it is stopped.
+/// The traffic thread. It runs until [`Self::stop`].
 pub struct Traffic {
     state: Arc<Mutex<State>>,
     thread: JoinHandle<()>,
@@ -43,7 +44,7 @@ struct State {
     is_silent: bool,
     number: u32,
     seen: HashSet<(Mac, u32)>,
-    /// By pseudowire and sender: the last number that has arrived, and when.
+    /// The last serial number received and its arrival time, by pseudowire and sender.
     last: [[Option<(u32, Instant)>; 4]; 2],
     longest_gap: Duration,
     faults: BTreeSet<String>,
@@ -59,7 +60,7 @@ impl End {
             Self::Port(port) => port.send(frame),
             Self::Peer(socket, sent, _) => {
                 *sent += 1;
-                // An ICMP error of a dead node fails one call.
+                // An ICMP error from a dead node makes one send fail.
                 let _ = socket.send(&[&HEADER[..], &(HAS_NUMBER | *sent).to_be_bytes(), frame].concat());
             }
         }
@@ -83,7 +84,7 @@ impl End {
 }
 
 impl Traffic {
-    /// Each pseudowire has its end at the switch, and its far end.
+    /// Starts the traffic. Each entry of `wires` has a pseudowire's end at the switch, then its remote end.
     pub fn start(mut wires: [[End; 2]; 2]) -> Self {
         let state = Arc::<Mutex<State>>::default();
         let shared = state.clone();
@@ -95,14 +96,14 @@ impl Traffic {
         Self { state, thread }
     }
 
-    /// Waits until the silent hosts have been heard, and lets them send nothing from then on.
+    /// Waits until a frame from each `FAR_SILENT` host has arrived, then stops those hosts from sending.
     pub fn silence_far_hosts(&self) -> Result<()> {
         self.wait_for(&[FAR_SILENT], 0)?;
         lock(&self.state).is_silent = true;
         Ok(())
     }
 
-    /// Waits until frames that are sent from now on arrive, of each kind.
+    /// Waits until a newly sent frame of each kind arrives.
     pub fn wait_for_all(&self) -> Result<()> {
         let number = lock(&self.state).number;
         self.wait_for(&[LAN_TALKER, FAR_TALKER, LAN_CALLER], number)
@@ -113,7 +114,7 @@ impl Traffic {
         std::mem::take(&mut lock(&self.state).longest_gap)
     }
 
-    /// Returns what has gone wrong.
+    /// Stops the traffic and returns the violations.
     pub fn stop(self) -> BTreeSet<String> {
         lock(&self.state).is_stopped = true;
         self.thread.join().expect("the traffic's thread does not panic");
@@ -140,7 +141,8 @@ impl State {
         self.number += 1;
         for (wire, ends) in (0..).zip(wires) {
             let host = |host| [2, 0, 0, 0, wire, host];
-            // Every tenth frame is a full one, which needs fragments on the way to the peer and two datagrams between members.
+            // Every tenth frame is full-size, which needs fragmentation towards the peer and two datagrams
+            // between members.
             let length = if self.number.is_multiple_of(10) { 1514 } else { 64 };
             let senders = [
                 (LAN_TALKER, BROADCAST),

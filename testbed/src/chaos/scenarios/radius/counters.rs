@@ -1,5 +1,6 @@
-//! Traffic counters through lost disks, damaged files and absent members. The standing checks compare each Stop with
-//! the forwarded traffic, so a scenario only has to put more at stake than a failure excuses.
+//! Scenarios for traffic counters with lost disks, damaged files and absent members. The standing checks
+//! compare each Stop with the forwarded traffic, so a scenario only has to put more traffic at risk than
+//! those checks tolerate losing.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -20,9 +21,9 @@ use holdfast_lab::radclient;
 use super::{heard, of_subscribers, until};
 use crate::chaos::scenarios::restart::order;
 
-/// A failure excuses one reporting interval, and this is more than three.
+/// More than three reporting intervals. The checks tolerate the loss of one interval per failure.
 const TRAFFIC: Duration = Duration::from_secs(18);
-/// After this time, the standing checks no longer excuse a node that was away.
+/// This long after a node's return, the standing checks require its counters again.
 const BACK: Duration = Duration::from_secs(12);
 const IDLE_TIMEOUT_S: u32 = 8;
 
@@ -55,7 +56,7 @@ pub fn automatic(stage: &mut Stage) -> Result<()> {
     restart_all_with(stage, AUTOMATIC, "[cluster]\n")
 }
 
-/// A node stops in order, which excuses nothing, and finds its counter files cut short.
+/// A node shuts down cleanly, so no loss is tolerated, and restarts with truncated counter files.
 pub fn truncated(stage: &mut Stage) -> Result<()> {
     let [victim, ..] = begin(stage)?;
     sleep(TRAFFIC / 3);
@@ -81,12 +82,13 @@ pub fn full_disk(stage: &mut Stage) -> Result<()> {
     killed_with(stage, Ailment::FullDisk)
 }
 
-/// The same with a disk that stalls, which also stops the node's session table.
+/// Like [`full_disk`] with a stalled disk, which also stops the node's session table.
 pub fn stalled_disk(stage: &mut Stage) -> Result<()> {
     killed_with(stage, Ailment::StalledDisk)
 }
 
-/// The only node that forwards is cut off from the owners. Afterwards, idle sessions must end although it is dead.
+/// The only forwarding node is partitioned from the owners, and busy sessions must not time out. Afterwards,
+/// idle sessions must time out although that node is dead.
 pub fn idle(stage: &mut Stage) -> Result<()> {
     let [victim, ..] = begin(stage)?;
     forward_only_through(stage, victim, |bed| {
@@ -134,7 +136,7 @@ pub fn mixed(stage: &mut Stage) -> Result<()> {
     hang_up_from(stage, 0)
 }
 
-/// Returns the first three nodes.
+/// Stops the HELLOs and returns the first three nodes.
 fn begin(stage: &mut Stage) -> Result<[u8; 3]> {
     // Each HELLO is a log entry. They would slow down the restarts, and use up the log's reserve on a full disk.
     stage.simulator.ask(&Command::Probe {
@@ -175,7 +177,8 @@ fn killed_with(stage: &mut Stage, ailment: Ailment) -> Result<()> {
     end(stage)
 }
 
-/// For longer than their new idle timeout, the sessions' traffic passes only a node that owns none and has a fault.
+/// Sets a short idle timeout by CoA, then routes all traffic through a drained, faulty node for longer than
+/// that timeout.
 fn forward_only_through(
     stage: &mut Stage,
     node: u8,
@@ -189,7 +192,8 @@ fn forward_only_through(
         expect_that(reply.contains("Received CoA-ACK"), || reply.clone())?;
     }
     let route = |bed: &Bed, verb| -> Result<()> {
-        // A table of its own, because the nodes announce more specific routes than the pool.
+        // Use a separate routing table, because the nodes announce routes that are more specific than the
+        // pool.
         let router = &bed.router(2).namespace;
         router.ip(&format!("route {verb} {POOL} via 10.2.{node}.2 table 100"))?;
         router.ip(&format!("rule {verb} iif core lookup 100"))?;

@@ -1,5 +1,6 @@
-//! Servers with a database: SQL accounting, Simultaneous-Use and leases by `sqlippool` know a session by who its NAS is. After a takeover
-//! another node closes what the dead one has opened, and the database must not notice.
+//! Scenario with an SQL-backed FreeRADIUS. SQL accounting, Simultaneous-Use and `sqlippool` identify a
+//! session by its NAS. After a failover, another node ends the sessions that the dead node started, and the
+//! database must still match them.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,21 +15,21 @@ use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState,
 
 use super::POLL;
 
-/// Subscribers in the database, each of whom may be in once. `%` is a number.
+/// User name pattern, with a number for the `%`. Each of these users may have one session.
 const USER: &str = "q%";
 const TUNNELS: u32 = 8;
-/// Their LACs' addresses come after those of the others.
+/// Address of this scenario's LAC, above those of the default LACs.
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 100);
 const LIMIT: Duration = Duration::from_secs(30);
-/// A lease that ends is free from the next second on.
+/// A released lease becomes available in the next second.
 const LEASE_ENDS: Duration = Duration::from_secs(2);
 
-/// All are in, each node dies in turn, all hang up and dial again.
+/// Kills each node in turn. After each kill, all subscribers hang up and log in again.
 pub fn takeovers(stage: &mut Stage) -> Result<()> {
     assert!(LAC > FIRST_LAC);
     let mut lines = subscribers(stage, LAC, LINES.into(), USER)?;
     all_in(stage, &mut lines, "at first")?;
-    // The database counts, or what follows would show nothing.
+    // Verify that Simultaneous-Use is enforced, or the rest would prove nothing.
     let mut twice = subscribers(stage, Ipv4Addr::from(u32::from(LAC) + 50), 1, "q0")?;
     let second = dial(&mut twice)?;
     let reason = second[0].reason.clone().unwrap_or_default();
@@ -55,12 +56,14 @@ pub fn takeovers(stage: &mut Stage) -> Result<()> {
             }
             std::thread::sleep(POLL * 10);
         }
-        // While a member is gone nobody gets what was another's until a moment ago: it might still forward.
+        // While a member is unreachable, released addresses stay in hold-down, because it might still forward
+        // for them.
         stage.restore()?;
         std::thread::sleep(LEASE_ENDS);
         all_in(stage, &mut lines, &format!("after the death of node {node}"))?;
     }
-    // The sessions that count still are at all nodes, and so are the calls that come.
+    // Both the stale sessions, which still count for Simultaneous-Use, and the new calls are spread over all
+    // nodes.
     lines.ask(&Command::HangUp {
         from: 0,
         sessions: None,
@@ -83,7 +86,7 @@ fn subscribers(stage: &Stage, source: Ipv4Addr, sessions: u32, user: &str) -> Re
     Ok(Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?)
 }
 
-/// Everybody dials; how each has fared.
+/// Dials all subscribers and returns their resulting states.
 fn dial(lines: &mut Simulator) -> Result<Vec<Session>> {
     let sessions = lines.sessions()?.len();
     lines.dial(u32::try_from(sessions).unwrap_or(u32::MAX), None)?;
@@ -93,7 +96,7 @@ fn dial(lines: &mut Simulator) -> Result<Vec<Session>> {
     Ok(lines.sessions()?)
 }
 
-/// Everybody dials and comes in, each with a lease of his own.
+/// Dials all subscribers and checks that each logs in and gets a distinct lease.
 fn all_in(stage: &mut Stage, lines: &mut Simulator, when: &str) -> Result<()> {
     let sessions = dial(lines)?;
     let refused = sessions
@@ -114,7 +117,7 @@ fn all_in(stage: &mut Stage, lines: &mut Simulator, when: &str) -> Result<()> {
     Ok(())
 }
 
-/// Stops of them that the server has heard, copies of one counted once.
+/// Counts the Stops of this scenario's users, ignoring retransmissions.
 fn stops(stage: &Stage) -> Result<usize> {
     let records = stage.bed.radius()?.accounting();
     let stops = records.iter().filter(|record| {

@@ -1,10 +1,11 @@
-//! What an accounting server must never hear, whoever dies.
+//! Consistency checks on the accounting records that the RADIUS server received. They must hold through any
+//! node failure.
 
 use std::collections::BTreeMap;
 
 pub use holdfast_lab::freeradius::Record;
 
-/// What may differ between two copies of a record: when and from where this one came.
+/// Attributes that may differ between retransmissions of a record: the time and the sender.
 const OF_THE_COPY: [&str; 5] = [
     "Acct-Delay-Time",
     "Timestamp",
@@ -12,14 +13,14 @@ const OF_THE_COPY: [&str; 5] = [
     "NAS-IP-Address",
     "Packet-Src-IP-Address",
 ];
-/// What all records of a session have in common.
+/// Attributes that must be equal in all records of a session.
 const OF_THE_SESSION: [&str; 4] = [
     "User-Name",
     "Framed-IP-Address",
     "NAS-Port-Id",
     "Calling-Station-Id",
 ];
-/// What a later report never says less of, and where its high half is.
+/// Counters that must never decrease, each with the attribute for its upper 32 bits.
 const COUNTERS: [(&str, &str); 5] = [
     ("Acct-Input-Octets", "Acct-Input-Gigawords"),
     ("Acct-Output-Octets", "Acct-Output-Gigawords"),
@@ -28,10 +29,10 @@ const COUNTERS: [(&str, &str); 5] = [
     ("Acct-Session-Time", ""),
 ];
 
-/// By name: who is in, as they see it themselves, and with which address.
+/// The address of each online subscriber by user name, according to the simulator.
 pub type Living = BTreeMap<String, String>;
 
-/// Sessions that have begun and not ended.
+/// Returns the IDs of the sessions that have no Stop.
 pub fn open(records: &[Record]) -> Vec<&str> {
     let sessions = by_session(records);
     let open = sessions
@@ -40,8 +41,8 @@ pub fn open(records: &[Record]) -> Vec<&str> {
     open.map(|(id, _)| id).collect()
 }
 
-/// What the server has yet to hear: a Start of each who is in, and a Stop of each session that is over; and whom it takes to be
-/// elsewhere.
+/// Lists missing records: each online user needs exactly one open session with the right address, and each
+/// ended session needs a Stop.
 pub fn missing(records: &[Record], living: &Living) -> Vec<String> {
     let sessions = by_session(records);
     let open = open(records);
@@ -68,7 +69,7 @@ pub fn missing(records: &[Record], living: &Living) -> Vec<String> {
     missing
 }
 
-/// Everything that is wrong.
+/// Lists all inconsistencies within sessions, and overlapping sessions with the same user or address.
 pub fn faults(records: &[Record]) -> Vec<String> {
     let sessions = by_session(records);
     let mut faults: Vec<String> = sessions
@@ -126,7 +127,7 @@ fn number(record: &Record, name: &str) -> u64 {
     record.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
 }
 
-/// The records of one session, in the order in which they came.
+/// Checks the records of one session, given in arrival order.
 fn of_session(records: &[&Record]) -> Vec<String> {
     let mut faults = Vec::new();
     for status in ["Start", "Stop"] {
@@ -167,7 +168,7 @@ fn of_session(records: &[&Record]) -> Vec<String> {
     for (low, high) in COUNTERS {
         let counted: Vec<u64> = records
             .iter()
-            // A copy of the Start that comes late counts nothing.
+            // A late retransmission of the Start has no counters.
             .filter(|record| !is(record, "Start"))
             .map(|record| number(record, high) << 32 | number(record, low))
             .collect();
@@ -178,14 +179,14 @@ fn of_session(records: &[&Record]) -> Vec<String> {
     faults
 }
 
-/// What every copy of a record says.
+/// Returns the record without the attributes that differ between retransmissions.
 fn said(record: &Record) -> Record {
     let mut said = record.clone();
     said.retain(|name, _| !OF_THE_COPY.contains(&name.as_str()));
     said
 }
 
-/// When a session was there, seconds, as its Start and its Stop say.
+/// A session's start and end in Unix seconds, according to its Start and Stop.
 #[derive(Debug)]
 struct Life<'a> {
     id: &'a str,
@@ -200,7 +201,7 @@ impl<'a> Life<'a> {
         let start = records.iter().find(|record| is(record, "Start"))?;
         let stop = records.iter().find(|record| is(record, "Stop"));
         let begin = number(start, "Timestamp") - number(start, "Acct-Delay-Time");
-        // A second that has only begun is no overlap.
+        // Subtract one second, so that rounding does not cause an overlap.
         let end = stop.map_or(u64::MAX, |stop| {
             begin + number(stop, "Acct-Session-Time").saturating_sub(1)
         });

@@ -1,4 +1,4 @@
-//! The owner dies between a request and what follows it.
+//! Scenario that kills the owner in the middle of RADIUS authentication and accounting exchanges.
 
 use std::time::Duration;
 
@@ -10,14 +10,13 @@ use rand::RngExt;
 
 use super::{judge, of_subscribers, until};
 
-/// Calls in a round.
 const FEW: u32 = 60;
-/// Requests under way may take so long to be all there.
+/// Wait for the remaining in-flight requests to reach the relay.
 const GATHER: Duration = Duration::from_millis(500);
-/// The longest that a node lives with answers to all its requests at once: so long they take it to carry out, by and by.
+/// Maximum delay between releasing all replies and the kill. The node needs about this long to process them.
 const ANSWERED: Duration = Duration::from_millis(10);
 
-/// kill -9 at each of the moments, and each time what the server has heard of it.
+/// Kills the owner at each stage of an exchange, and checks the accounting records each time.
 pub fn kills(stage: &mut Stage) -> Result<()> {
     unanswered(stage, Held::Access, "between Access-Request and Accept")?;
     accepted(stage)?;
@@ -25,7 +24,7 @@ pub fn kills(stage: &mut Stage) -> Result<()> {
     unanswered(stage, Held::Start, "right after Start")?;
     unanswered(stage, Held::Interim, "amid an interim")?;
     stage.expect_no_failures()?;
-    // What the interims have said is in the Stops; who is in has none.
+    // End most sessions. Their Stops must cover the interim totals, and online sessions must have no Stop.
     stage.simulator.ask(&Command::HangUp {
         from: 0,
         sessions: Some(stage.setting.sessions / 4 * 3),
@@ -46,7 +45,7 @@ pub fn kills(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// The server has had the owner's requests, and its answers are withheld until the owner is dead.
+/// Holds the server's replies back until the owner has been killed.
 fn unanswered(stage: &mut Stage, held: Held, when: &str) -> Result<()> {
     let victim = ask(stage, held, when)?;
     let found = stage.event(|bed| {
@@ -57,7 +56,7 @@ fn unanswered(stage: &mut Stage, held: Held, when: &str) -> Result<()> {
     finish(stage, found, when)
 }
 
-/// All answers leave at once, and the owner dies before it has carried all of them out.
+/// Releases all Access-Accepts at once, and kills the owner before it has processed them all.
 fn accepted(stage: &mut Stage) -> Result<()> {
     let when = "between Accept and IPCP";
     let victim = ask(stage, Held::Access, when)?;
@@ -70,7 +69,7 @@ fn accepted(stage: &mut Stage) -> Result<()> {
     finish(stage, found, when)
 }
 
-/// In the instant in which a client hears that it is let in.
+/// Kills the owner as soon as a client receives its authentication success.
 fn authenticated(stage: &mut Stage) -> Result<()> {
     let count = stage.rng.random_range(1..=u64::from(FEW / 10));
     let victim = owner_of_most_tunnels(stage)?;
@@ -82,7 +81,7 @@ fn authenticated(stage: &mut Stage) -> Result<()> {
     finish(stage, found, "as a client is let in")
 }
 
-/// Withholds answers of a kind until some are on their way to a node with calls under way, which is returned.
+/// Starts holding replies of one kind, waits until some are held for the busiest node, and returns that node.
 fn ask(stage: &mut Stage, held: Held, when: &str) -> Result<u8> {
     let victim = owner_of_most_tunnels(stage)?;
     stage.bed.relay()?.hold(held);
@@ -94,7 +93,7 @@ fn ask(stage: &mut Stage, held: Held, when: &str) -> Result<u8> {
     });
     if asked.is_err() {
         stage.bed.relay()?.release();
-        // Else it is taken to be the cluster's fault that nobody comes in from here on.
+        // Otherwise all later logins would fail, and the cluster would be blamed.
     }
     asked?;
     std::thread::sleep(GATHER);
@@ -113,7 +112,7 @@ fn finish(stage: &mut Stage, found: Result<()>, when: &str) -> Result<()> {
     judge(stage, when)
 }
 
-/// The calls to come are spread over the tunnels.
+/// Returns the node with the most tunnels, which gets most of the new calls.
 fn owner_of_most_tunnels(stage: &Stage) -> Result<u8> {
     let mut most = (0, 0);
     for (id, node) in &stage.bed.nodes {

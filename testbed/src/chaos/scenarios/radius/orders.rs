@@ -1,4 +1,5 @@
-//! CoA and Disconnect at nodes that do not own the session, while nodes die.
+//! Scenario that sends CoA and Disconnect requests to nodes that do not own the session, while nodes are
+//! killed.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -15,18 +16,18 @@ use rand::RngExt;
 
 use super::{judge, of_subscribers, until};
 
-/// Sessions that orders are about.
+/// Extra sessions that the requests target.
 const FEW: u32 = 60;
 const DIAL_LIMIT: Duration = Duration::from_secs(30);
-/// From node to node, each way: an order takes some of these.
+/// One-way delay between nodes. A request needs several such hops.
 const MESH_DELAY_MS: u64 = 15;
-/// Within this time of an order's sending a node is killed. Later it has been carried out.
+/// Maximum delay between sending a request and the kill. After this time the request would be complete.
 const MIDDLE: Duration = Duration::from_millis(120);
-/// Seconds for which `radclient` repeats a packet, one a second: a node is started again meanwhile, or a session taken over.
+/// Attempts by `radclient`, one per second. Enough to span a node restart or a failover.
 const TRIES: u32 = 20;
-/// What every change in whose middle a node dies says.
+/// The Class value in every CoA request that a kill interrupts.
 const NEW_CLASS: &str = "0x6c617465";
-/// Sessions whose owner dies when their end has just been acknowledged.
+/// How often the owner is killed right after a Disconnect-ACK.
 const ENDS: usize = 2;
 const DEAF: Impairment = Impairment {
     loss: 100.0,
@@ -35,19 +36,20 @@ const DEAF: Impairment = Impairment {
     delay_ms: 0,
 };
 
-/// A change, and how its session ends.
+/// The effect of a CoA request on its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// Each half of it is seen in the Stop: it ends the session at once, for that reason.
+    /// The new Session-Timeout ends the session at once, so the Stop shows both the new Class and the
+    /// timeout.
     Ending,
-    /// The session goes on until a Disconnect.
+    /// The session continues until a Disconnect request.
     Lasting,
 }
 
-/// Orders at every node for sessions that others own, and while nodes die.
+/// Sends requests to every node for sessions that other nodes own, first without and then with kills.
 pub fn orders(stage: &mut Stage) -> Result<()> {
     stage.simulator.ask(&Command::Mark)?;
-    // Those who are here to stay are not disconnected.
+    // Dial extra sessions, because the permanent ones must not be disconnected.
     stage.simulator.dial(FEW, None)?;
     stage
         .simulator
@@ -67,7 +69,8 @@ pub fn orders(stage: &mut Stage) -> Result<()> {
     judge(stage, "after the orders")
 }
 
-/// A change, one that cannot be, and the end; each is seen at all nodes and by the server.
+/// Sends a valid CoA, an unsupported CoA and a Disconnect request to `node`, and checks the replies and the
+/// Stop.
 fn at(stage: &mut Stage, node: u8) -> Result<()> {
     let session = session_of_another(stage, node)?;
     let user = &session.user;
@@ -79,7 +82,7 @@ fn at(stage: &mut Stage, node: u8) -> Result<()> {
         "Unsupported-Attribute",
     )?;
     expect(&order("disconnect", "")?, "Received Disconnect-ACK")?;
-    // The row stays until the LAC is told.
+    // The row remains until the LAC has been notified.
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
     if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
         stage.breach(format!(
@@ -95,7 +98,7 @@ fn at(stage: &mut Stage, node: u8) -> Result<()> {
     )
 }
 
-/// The owner dies in the middle of an order that another node was given.
+/// Kills the owner during a CoA request that another node received.
 fn owner_dies(stage: &mut Stage, change: Change) -> Result<()> {
     let told = *stage.bed.nodes.keys().next().expect("there are three");
     let session = session_of_another(stage, told)?;
@@ -103,14 +106,15 @@ fn owner_dies(stage: &mut Stage, change: Change) -> Result<()> {
     dies(stage, &session, change, (told, victim))
 }
 
-/// The node that was given the order dies in the middle of it, and is asked again by the same packet once it is back.
+/// Kills the node that received the CoA request. It gets the retransmission after its restart.
 fn told_dies(stage: &mut Stage, change: Change) -> Result<()> {
     let told = *stage.bed.nodes.keys().next_back().expect("there are three");
     let session = session_of_another(stage, told)?;
     dies(stage, &session, change, (told, told))
 }
 
-/// The owner dies when a Disconnect has just been acknowledged and the subscriber, who hears nothing for now, is yet to be told.
+/// Kills the owner after the Disconnect-ACK, while packet loss keeps the termination from reaching the
+/// subscriber.
 fn owner_dies_at_the_end(stage: &mut Stage) -> Result<()> {
     let told = *stage.bed.nodes.keys().next().expect("there are three");
     let session = session_of_another(stage, told)?;
@@ -129,7 +133,8 @@ fn owner_dies_at_the_end(stage: &mut Stage) -> Result<()> {
     expect_of(&stop, "Acct-Terminate-Cause", "Admin-Reset")
 }
 
-/// Whatever the moment: in the end all of the order was carried out or nothing, and the answer says which.
+/// Kills `victim` at a random point of a CoA request to `told`. The request must be applied atomically, and
+/// the reply must match the outcome.
 fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim): (u8, u8)) -> Result<()> {
     let user = &session.user;
     let delay = MIDDLE.mul_f64(stage.rng.random());
@@ -147,7 +152,7 @@ fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim)
     } = &mut stage.bed;
     let said = std::thread::scope(|scope| {
         let asking = scope.spawn(|| radclient::repeat(core, coa(told), "coa", &wanted, SECRET, TRIES));
-        // It starts before the packet leaves; what precedes the packet is the moment, too.
+        // The delay includes the start of `radclient`, so the kill may also precede the request.
         std::thread::sleep(delay);
         let node = nodes.get_mut(&victim).expect("it owns a session or was told");
         node.kill()?;
@@ -190,7 +195,7 @@ fn attributes(user: &str, more: &str) -> String {
     format!("User-Name={user}{separator}{more}")
 }
 
-/// The node's address on the core's side.
+/// Returns the node's CoA address on the core side.
 fn coa(node: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into()
 }
@@ -200,7 +205,7 @@ fn order(stage: &Stage, node: u8, kind: &str, attributes: &str) -> Result<String
     Ok(radclient::order(core, coa(node), kind, attributes, SECRET)?)
 }
 
-/// The Stop of a session, once there is one.
+/// Waits for a session's Stop and returns it.
 fn stop_of(stage: &mut Stage, session: &SessionInfo) -> Result<Record> {
     let (id, user) = (&session.acct_session_id, &session.user);
     let find = |stage: &Stage| -> Result<Option<Record>> {
@@ -241,7 +246,7 @@ fn owner_of(stage: &Stage, user: &str) -> Result<u8> {
     Err(Error::Unmet(format!("nobody owns the session of {user}")))
 }
 
-/// Sessions that `node` owns and that may be disturbed.
+/// Returns the open, non-permanent sessions that `node` owns.
 fn sessions_of(stage: &Stage, node: u8) -> Result<Vec<SessionInfo>> {
     let node = &stage.bed.nodes[&node];
     let tunnels: Vec<u16> = node.tunnels()?.iter().map(|tunnel| tunnel.tunnel_id).collect();

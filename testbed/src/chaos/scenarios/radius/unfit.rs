@@ -1,4 +1,5 @@
-//! One member lacks RADIUS replies, RADIUS servers or a filter, while the others have them.
+//! Scenarios in which one member lacks RADIUS replies, RADIUS servers or a filter, while the others have
+//! them.
 
 use std::net::SocketAddrV4;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use super::{judge, until};
 /// Longer than a node needs to prove that only its own requests fail.
 const OUTAGE: Duration = Duration::from_secs(15);
 
-/// The usual rate only costs CPU time here.
+/// Lowers the HELLO rate. The default rate would only waste CPU time here.
 const FEW_HELLOS: Command = Command::Probe {
     interval_ms: 500,
     repeat_ms: 0,
@@ -30,7 +31,7 @@ const USE_FILTER: Edit<'_> = [
      [[policy]]\nname = \"filtered\"\nfilters = [\"tariff\"]\n[aaa]\ndefault_policy = \"filtered\"\n",
 ];
 const UNCHANGED: Edit<'_> = ["", ""];
-/// In place of a section, so that the section can be put back.
+/// Placeholder for a removed section, so that it can be put back.
 const REMOVED: &str = "# removed\n";
 
 /// One node gets no replies: first for accounting only, and then none at all.
@@ -188,7 +189,7 @@ fn servers() -> String {
     )
 }
 
-/// One more call in each tunnel.
+/// Places one more call in each tunnel.
 fn place_calls(stage: &mut Stage) -> Result<()> {
     stage.simulator.ask(&FEW_HELLOS)?;
     stage.simulator.ask(&Command::Mark)?;
@@ -208,7 +209,8 @@ fn reload(stage: &Stage, nodes: &[u8], [from, to]: Edit<'_>) -> Result<()> {
         .try_for_each(|node| stage.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
 }
 
-/// As in a rolling restart, after which the node asks for its share of the groups.
+/// Restarts a node with an edited configuration. As in any rolling restart, the node then requests its share
+/// of the groups.
 fn restart_with(stage: &mut Stage, node: u8, [from, to]: Edit<'_>) -> Result<()> {
     let node = stage.bed.node(node)?;
     node.wait_for_turn()?;
@@ -241,7 +243,8 @@ fn until_empty(stage: &mut Stage, node: u8) -> Result<()> {
     })
 }
 
-/// On a busy machine, a node may have lost its groups by stalling before its restart, and then does not ask for them.
+/// Undrains a node. On a busy machine it may have lost its groups to a stall before its restart, and then
+/// does not request them.
 fn undrain(stage: &mut Stage, node: u8) -> Result<()> {
     until(stage, "the node accepts its share", |stage| {
         Ok(stage.bed.nodes[&node]

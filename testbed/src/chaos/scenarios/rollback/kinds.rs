@@ -1,4 +1,5 @@
-//! One more LAC for each kind of call that the stage lacks. Each call has its own tunnel, so every release creates tunnels too.
+//! Adds one LAC for each kind of session that the rollback scenario's fixture lacks. Each call has its own
+//! tunnel, so every release creates tunnels too.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use holdfast_lab::load_generator::{Command, Plan, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
 
-/// Calls of each kind in one round. A LAC with outgoing calls makes one in eight.
+/// Calls of each kind per round. With outgoing calls enabled, one call in eight is outgoing.
 const CALLS: u32 = 8;
 const ROUNDS_MAX: u32 = 5;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -66,7 +67,7 @@ const KINDS: [Kind; 7] = [
     },
 ];
 
-/// As in the scenario `ipsec`, the link to the LACs' router stands in for the IPsec interface.
+/// As in the scenario `ipsec`, the link to the LAC router represents the IPsec interface.
 const SECTIONS: &str = "\n[ipsec]\ninterfaces = ['r1']\n\n[[policy]]\nname = 'shaped'\nrate_up = '10M'\nrate_down = '50M'\n\n\
                         [[user]]\nname = 'shaped'\npassword = 'bench'\npolicy = 'shaped'\n\n";
 

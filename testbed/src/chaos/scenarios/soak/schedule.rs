@@ -7,9 +7,10 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-/// Between the faults of an episode, in milliseconds.
+/// Delay between the faults of an episode.
 const STAGGER_MS: RangeInclusive<u64> = 0..=6_000;
-/// For how long all its faults overlap. Some episodes outlast a LAC's timeout and the limit for a login.
+/// How long all faults of an episode are active together. Some episodes outlast a LAC's timeout and the login
+/// time limit.
 const OVERLAP_MS: RangeInclusive<u64> = 4_000..=40_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub enum Fault {
     LossyMesh,
 }
 
-/// Each takes a node out of the quorum.
+/// Faults that take a node out of the quorum.
 const SEVERE: [Fault; 8] = [
     Fault::Replacement,
     Fault::Kill,
@@ -42,7 +43,7 @@ const SEVERE: [Fault; 8] = [
     Fault::InboundPartition,
     Fault::StalledDisk,
 ];
-/// Faults that may take the quorum itself. A shutdown would wait for a quorum.
+/// Faults used to break the quorum. A shutdown is unsuitable, because it would wait for a quorum.
 const FINAL: [Fault; 4] = [Fault::Kill, Fault::Freeze, Fault::Partition, Fault::StalledDisk];
 const MILD: [Fault; 6] = [
     Fault::FullDisk,
@@ -52,7 +53,7 @@ const MILD: [Fault; 6] = [
     Fault::NoRadius,
     Fault::LossyMesh,
 ];
-/// One of this many episodes loses the quorum.
+/// Every Nth episode loses the quorum.
 const NO_QUORUM_EVERY: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -47,7 +47,7 @@ struct Packets(Arc<Mutex<Plan>>);
 struct StoppedClock;
 
 impl Node {
-    /// A node that finds this table on its disk.
+    /// Starts a node as if it had loaded `table` from disk.
     pub(super) fn start(table: &Table) -> (Self, Forwarding) {
         let metrics = Arc::<Metrics>::default();
         let (handle, requests) = handle::channel(ME, metrics.clone());
@@ -82,7 +82,7 @@ impl Node {
         TableEngine::new(&self.requests, replica, forwarding, self.shared.shards.clone())
     }
 
-    /// What must not depend on how the node has reached `table`.
+    /// Describes the derived state, which must not depend on how the node reached `table`.
     pub(super) fn summary(&self, table: &Table) -> BTreeSet<String> {
         let plan = self.packets.0.lock().expect("one thread");
         let (directory, packets) = (&self.shared.directory, plan.table());

@@ -12,7 +12,7 @@ use prost::Message;
 
 pub(super) const ADDRESSES: u8 = 16;
 
-/// The kinds of session. All other values are terminated sessions without anything special.
+/// Session kinds. Any other value means an ordinary, locally terminated session.
 const MPPE: u32 = 1;
 const SEQUENCED: u32 = 2;
 const INBOUND_LEG: u32 = 3;
@@ -55,7 +55,7 @@ pub(super) fn tunnel(id: u16, now_ms: u64, [kind, number]: [u8; 2]) -> TunnelRow
     row
 }
 
-/// The first row of a call. `call_serial` keeps its kind.
+/// Builds the initial row of a call, with the session kind stored in `call_serial`.
 pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8; 2]) -> SessionRow {
     let mut row = SessionRow {
         session_id: id.into(),
@@ -202,7 +202,7 @@ pub(super) fn set_extreme<M: Message + Clone>(message: &mut M, [tag, value]: [u8
     }
 }
 
-/// The same for one of the messages in a session's row.
+/// Like [`set_extreme`], for a session's row or one of its nested messages.
 pub(super) fn set_extreme_in_session(row: &mut SessionRow, arguments: [u8; 2]) {
     match (arguments[0] >> 5, row.ethernet()) {
         (0 | 1, _) => set_extreme(row, arguments),

@@ -1,5 +1,5 @@
-//! Turns steps into commands. Random commands would nearly all be refused for their generation or revision, so these
-//! are taken from a copy of the table.
+//! Turns fuzz steps into table commands. The table would reject nearly all random commands for their
+//! generation or revision, so the script takes both from its own copy of the table.
 
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
@@ -222,7 +222,8 @@ impl Script {
     }
 }
 
-/// A change of state. A dialled tunnel learns its peer's answer when it stops being half-open.
+/// Builds a tunnel state change. An outbound tunnel that leaves the half-open state also stores its peer's
+/// SCCRP values.
 fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
     let mut update = TunnelUpdate {
         state: Some(i32::from(state & 3).max(1)),

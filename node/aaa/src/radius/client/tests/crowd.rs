@@ -7,9 +7,9 @@ use std::collections::{BinaryHeap, VecDeque};
 use super::*;
 
 const LINES: u64 = 40_000;
-/// Between two answers of the server: 300 a second.
+/// The server's time per request, which gives 300 replies per second.
 const SERVICE: Duration = Duration::from_micros(3_333);
-/// What a server has in its queue at most (FreeRADIUS's `max_requests`); more is dropped.
+/// Capacity of the server's queue (FreeRADIUS's `max_requests`). The excess is dropped.
 const SERVER_QUEUE: usize = 16_384;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,12 +18,12 @@ enum Event {
     Serves,
 }
 
-/// All lines, and what has become of them.
+/// The state of the simulated subscribers and server.
 struct Crowd {
     bench: Bench,
     events: BinaryHeap<Reverse<(Duration, Event)>>,
     queue: VecDeque<Sent>,
-    /// Answers of the server.
+    /// Number of replies that the server has sent.
     answered: u64,
     online: BTreeSet<u64>,
     redials: u64,
@@ -76,7 +76,7 @@ impl Crowd {
                     socket,
                     octets,
                 };
-                // A server answers a request once, however often it comes.
+                // The server ignores retransmissions of a queued request.
                 if self.queue.len() < SERVER_QUEUE && !self.queue.contains(&sent) {
                     self.queue.push_back(sent);
                 }
@@ -84,7 +84,7 @@ impl Crowd {
             Output::Answered { token, .. } => assert!(self.online.insert(token)),
             Output::Unanswered { token, .. } => {
                 self.redials += 1;
-                // A router dials again after a while.
+                // The CPE reconnects after 1 to 10 seconds.
                 let after = Duration::from_millis(1_000 + token * 7_919 % 9_000);
                 self.events
                     .push(Reverse((self.bench.now + after, Event::Dials(token))));
@@ -95,7 +95,7 @@ impl Crowd {
     }
 }
 
-/// Any octet may be drawn: what is jittered is spread.
+/// A pseudo-random generator that covers all byte values, so that jitter takes effect.
 fn spread(drawn: &mut u8) -> [u8; 16] {
     *drawn = drawn.wrapping_mul(5).wrapping_add(113);
     [*drawn; 16]
@@ -106,7 +106,7 @@ fn forty_thousand_lines_are_online_in_two_hundred_seconds_and_each_is_judged_onc
     let bench = Bench::new(vec![server(1, 1), server(2, 2)]);
     let began = bench.now;
     let dials = (0..LINES).map(|line| {
-        // Within five seconds, as fast as sessions come up.
+        // All lines connect within five seconds, as fast as sessions can be set up.
         let at = began + Duration::from_secs(5).mul_f64(line as f64 / LINES as f64);
         Reverse((at, Event::Dials(line)))
     });

@@ -15,7 +15,7 @@ fn tls(host: u8, priority: u32) -> EndpointSettings {
     }
 }
 
-/// The stream hangs without a word: a request, or the watchdog while nobody asks anything, finds out.
+/// A hung connection is detected by a request that times out or, while it is idle, by the watchdog.
 #[test]
 fn a_silent_connection_is_made_anew() {
     let mut bench = Bench::new(vec![tls(1, 1)]);
@@ -31,7 +31,7 @@ fn a_silent_connection_is_made_anew() {
     bench.reply(&again, Code::ACCESS_ACCEPT, signed);
     bench.outputs.clear();
 
-    // It answers for a while, and then nothing comes any more.
+    // The server answers three watchdog probes, and then stops responding.
     for _ in 0..3 {
         let all = bench.seconds(60);
         assert!(!all.contains(&redial), "{all:?}");
@@ -65,7 +65,8 @@ fn a_broken_connection_is_not_waited_for() {
     assert_eq!(bench.health(), ["dead", "alive"]);
 }
 
-/// The server is starting, or a certificate has expired: a hundred who wait do not call it in a loop, nor use up its identifiers.
+/// The server is starting, or a certificate has expired. A hundred pending requests must not reconnect in a
+/// tight loop or exhaust the identifiers.
 #[test]
 fn a_server_that_refuses_connections_is_called_once_a_second() {
     let mut bench = Bench::new(vec![tls(1, 1)]);

@@ -1,4 +1,4 @@
-//! Replies in the forms that open-source billing systems send.
+//! Tests of Access-Accepts in the formats that open-source billing systems send.
 
 use super::*;
 use crate::lns::profile::Assignment;

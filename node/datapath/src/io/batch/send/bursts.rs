@@ -19,29 +19,29 @@ use std::ops::Range;
 
 use crate::dataplane::ipsec::Via;
 
-/// Messages of one system call.
+/// Maximum number of messages per system call.
 pub(super) const MESSAGES: usize = 64;
-/// Ranges of all messages. One large packet and its like fill a quarter of it.
+/// Maximum number of buffer ranges in all messages. A typical GSO packet needs at most a quarter of them.
 pub(super) const PIECES: usize = 1024;
-/// Ranges of one datagram at most.
+/// Maximum number of buffer ranges per datagram.
 pub(super) const PIECES_OF_ONE: usize = 2;
-/// Datagrams of one burst (`UDP_MAX_SEGMENTS`, half of what newer kernels take).
+/// Maximum number of datagrams per burst (`UDP_MAX_SEGMENTS`; newer kernels accept twice as many).
 pub(super) const SEGMENTS: usize = 64;
-/// Octets of one burst: what fits into an IPv4 packet behind its own header and that of UDP.
+/// Maximum size of a burst: the largest UDP payload in IPv4.
 const BURST_OCTETS: usize = 65_507;
-/// Bursts to which datagrams may still be added. A power of two.
+/// Size of the table of bursts that can still grow. Must be a power of two.
 const OPEN_BURSTS: usize = 128;
-/// How many of them share a place. A power of two.
+/// Entries per set of that table. Must be a power of two.
 const WAYS: usize = 4;
 const NONE: u16 = u16::MAX;
 
-/// Where a datagram goes, and how.
+/// The destination and send options of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {
     /// Index of the shard's socket.
     pub(crate) socket: usize,
     pub(crate) to: SocketAddr,
-    /// The address it leaves from; `None` = the kernel picks.
+    /// The source address. With `None`, the kernel picks it.
     pub(crate) source: Option<IpAddr>,
     /// TOS or Traffic Class of the outer header.
     pub(crate) tos: u8,
@@ -55,14 +55,14 @@ pub(crate) struct Destination {
 #[derive(Clone, Debug)]
 pub(super) struct Burst {
     pub(super) destination: Destination,
-    /// Octets of each datagram but the last.
+    /// Size of each datagram but the last.
     pub(super) size: usize,
     pub(super) datagrams: usize,
     octets: usize,
-    /// How many ranges, and the last of them.
+    /// Number of buffer ranges. `last_piece` is the index of the last one.
     pieces: usize,
     last_piece: usize,
-    /// Where its ranges begin among the sorted ones.
+    /// Index of the burst's first range in the sorted list.
     first: usize,
 }
 
@@ -73,7 +73,7 @@ struct Piece {
     end: u32,
 }
 
-/// All that is to leave by the next system call.
+/// The bursts queued for the next system call.
 pub(super) struct Bursts {
     bursts: Vec<Burst>,
     pieces: Vec<Piece>,
@@ -91,13 +91,14 @@ impl Bursts {
         }
     }
 
-    /// Whether there may be no room for one more datagram.
+    /// Returns whether another datagram might not fit.
     pub(super) fn is_full(&self) -> bool {
         self.bursts.len() == MESSAGES || self.pieces.len() + PIECES_OF_ONE > PIECES
     }
 
-    /// Adds a datagram that consists of `pieces`, to a burst of at most `segments`. With `in_order` it leaves behind all that
-    /// were added so before it, whatever their destination. There must be room.
+    /// Adds a datagram made of `pieces` to a burst of at most `segments` datagrams. With `in_order`, it is
+    /// sent after all earlier in-order datagrams, regardless of their destination. The batch must not be
+    /// full.
     pub(super) fn add(
         &mut self,
         destination: &Destination,
@@ -136,7 +137,8 @@ impl Bursts {
         }
     }
 
-    /// Its place in the table of open bursts: that of its open burst, a free one, or that of the oldest.
+    /// Returns the table entry for `destination`: that of its open burst, else a free one, else that of the
+    /// oldest burst in the set.
     fn place(&self, destination: &Destination) -> usize {
         let first = hash(destination) & !(WAYS - 1);
         let ways = first..first + WAYS;
@@ -165,7 +167,7 @@ impl Bursts {
         });
     }
 
-    /// Puts the ranges of each burst side by side, in their order. To be called before they are looked at.
+    /// Groups the ranges by burst, keeping their order. Must be called before the ranges are read.
     pub(super) fn sort(&mut self) {
         let mut first = 0;
         for burst in &mut self.bursts {
@@ -184,7 +186,7 @@ impl Bursts {
         &self.bursts
     }
 
-    /// The ranges of all bursts, sorted.
+    /// Returns all ranges, grouped by burst.
     pub(super) fn sorted(&self) -> &[Range<usize>] {
         &self.sorted[..self.pieces.len()]
     }
@@ -201,12 +203,12 @@ impl Burst {
         size <= self.size && self.datagrams < segments && self.octets + size <= BURST_OCTETS
     }
 
-    /// Where its ranges are among the sorted ones.
+    /// Returns the position of the burst's ranges in the sorted list.
     pub(super) fn pieces(&self) -> Range<usize> {
         self.first..self.first + self.pieces
     }
 
-    /// The ranges of each of its datagrams, from `sorted`, that of all bursts.
+    /// Iterates over the burst's datagrams. `sorted` holds the ranges of all bursts.
     pub(super) fn each<'a>(&self, sorted: &'a [Range<usize>]) -> impl Iterator<Item = Datagram> + use<'a> {
         let mut pieces = sorted[self.pieces()].iter().cloned();
         let mut piece = 0..0;
@@ -251,7 +253,7 @@ impl Datagram {
     }
 }
 
-/// A number below [`OPEN_BURSTS`].
+/// Hashes a destination to an index below [`OPEN_BURSTS`].
 fn hash(destination: &Destination) -> usize {
     let address = match destination.to.ip() {
         IpAddr::V4(address) => u64::from(u32::from(address)),
@@ -262,7 +264,7 @@ fn hash(destination: &Destination) -> usize {
     };
     let rest =
         u64::from(destination.to.port()) << 16 | u64::from(destination.tos) << 8 | destination.socket as u64;
-    // The upper bits of a product depend on all of the factor's (Knuth's multiplicative hash).
+    // The upper bits of the product depend on all input bits (Knuth's multiplicative hash).
     let hash = (address ^ rest << 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (hash >> (u64::BITS - OPEN_BURSTS.trailing_zeros())) as usize
 }
@@ -284,7 +286,8 @@ mod tests {
         }
     }
 
-    /// Datagrams to a port, of a size each, behind one another in the buffer; what leaves: port, size and number.
+    /// Queues contiguous datagrams, given as (port, size). Returns the resulting bursts as (port, size,
+    /// count).
     fn bursts(datagrams: &[(u16, usize)]) -> Vec<(u16, usize, usize)> {
         let mut bursts = Bursts::new();
         let mut at = 0;
@@ -375,7 +378,7 @@ mod tests {
     }
 
     proptest! {
-        /// Each datagram leaves once, whole, and behind those to its destination that came before it.
+        /// Each datagram is sent exactly once, intact, and in order for its destination.
         #[test]
         fn nothing_is_lost_and_the_order_is_kept(
             datagrams in prop::collection::vec((0u16..5, 0u8..2, 1usize..4, any::<bool>(), any::<bool>()), 1..400),

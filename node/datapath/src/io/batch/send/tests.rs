@@ -32,7 +32,7 @@ fn to(lac: &UdpSocket) -> Destination {
     }
 }
 
-/// Datagrams of these sizes, filled with their number.
+/// Queues datagrams of these sizes, each filled with its index.
 fn push(batch: &mut SendBatch, lac: &UdpSocket, sizes: &[usize]) {
     for (number, size) in sizes.iter().enumerate() {
         batch.slot()[4..4 + size].fill(number as u8);
@@ -67,7 +67,7 @@ fn a_burst_arrives_as_the_datagrams_that_it_was_made_of() {
     assert_eq!(batch.flush(&socket), Flushed::default());
 }
 
-/// A socket without checksums takes no burst (EINVAL), as one whose device has no checksum offload (EIO) does not.
+/// A socket with checksums disabled rejects bursts (EINVAL), like a device without checksum offload (EIO).
 #[test]
 fn what_is_refused_as_a_burst_is_sent_one_by_one_and_soon_without_asking() {
     let (socket, lac) = ([socket()], lac());

@@ -15,14 +15,14 @@ use crate::io::fast::FastPath;
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
-/// Octets that may wait in a socket: Linux 6.1 reckons with two thousand for each frame.
+/// Receive buffer size in bytes. Linux 6.1 charges about 2,000 bytes per frame.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// A raw socket on an interface, with a second's patience.
+/// Opens a packet socket on an interface, with a receive timeout of one second.
 pub(super) fn raw_socket(interface: &str) -> OwnedFd {
     let index = if_nametoindex(interface).expect("it is there") as i32;
     let protocol = (libc::ETH_P_ALL as u16).to_be();
-    // SAFETY: a new descriptor, bound to an address that lives as long as the call.
+    // SAFETY: the descriptor is new, and the address is valid during the bind call.
     let socket = unsafe {
         let socket = libc::socket(
             libc::AF_PACKET,
@@ -43,7 +43,7 @@ pub(super) fn raw_socket(interface: &str) -> OwnedFd {
     socket
 }
 
-/// Frames with this ending that arrive until nothing has come for a second.
+/// Counts the frames that end with `ending`, until none has arrived for a second.
 fn count_arrivals(socket: &OwnedFd, ending: &[u8]) -> u64 {
     let (mut buffer, mut count) = ([0; 2048], 0);
     while let Ok(length) = nix::sys::socket::recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
@@ -67,7 +67,7 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
     fast.update(TableUpdate::Tunnel(carrier.clone()));
     fast.update(TableUpdate::Session(entry.clone()));
     assert_eq!(fast.sessions(), 1);
-    // The thread that holds the lease has begun.
+    // Wait for the thread that renews the lease to start.
     std::thread::sleep(Duration::from_millis(100));
 
     let packet = udp(false, 4000, 7, 50);
@@ -93,7 +93,7 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
         fast.counted()
     );
 
-    // No packet thread has seen him, and yet he and his LAC are known to live.
+    // The session and its tunnel are marked as alive, although no packet thread has seen their traffic.
     let is_heard = (0..600).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
         entry
@@ -104,7 +104,7 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
     });
     assert!(is_heard);
 
-    // Who changes keeps his count, and who is gone is served no more.
+    // A changed session keeps its counters, and a removed session is no longer forwarded.
     let mut changed = entry.clone();
     changed.mtu = 1300;
     fast.update(TableUpdate::Session(changed));

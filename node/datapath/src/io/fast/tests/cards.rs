@@ -20,12 +20,12 @@ use crate::io::netlink::{Netlink, Untracked};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
-/// How long a busy machine may take.
+/// A generous timeout, for busy machines.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// The router's second Ethernet address.
 const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 7];
 
-/// The same addresses as those of [`super::NETWORK`]; the far ends come from elsewhere.
+/// Configures the LNS side with the addresses of [`super::NETWORK`]. The veth peers are in another namespace.
 const NEAR: &str = "ip link set lo up
 for interface in access core; do ip link set $interface up; done
 ip addr add 198.51.100.1/32 dev access
@@ -70,14 +70,14 @@ impl Far {
     }
 }
 
-/// In the network namespace of this thread.
+/// Runs a shell script in this thread's network namespace.
 pub(super) fn shell(script: &str) {
     let done = Command::new("sh").args(["-ec", script]).output().expect("sh");
     let said = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(done.status.success(), "{script}: {said}");
 }
 
-/// An interface here, and its other end there.
+/// Creates a veth pair between this namespace and the peer namespace.
 fn pair(far: &Far, near: &str, other: &str, address: &str) {
     shell(&format!(
         "ip link add {near} address 02:00:00:00:00:09 numtxqueues 2 numrxqueues 2 type veth \
@@ -87,7 +87,8 @@ fn pair(far: &Far, near: &str, other: &str, address: &str) {
     ));
 }
 
-/// The network of this thread. `taking`: the far ends that take what a program sends, as cards do.
+/// Builds the test network for this thread. `taking` lists the veth peers that accept XDP-redirected frames,
+/// as real NICs do.
 pub(super) fn build(taking: &'static [&'static str]) -> Far {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let far = Far::new();
@@ -101,7 +102,7 @@ pub(super) fn build(taking: &'static [&'static str]) -> Far {
     far
 }
 
-/// The same, and a fast path that has to find its cards.
+/// Builds the test network and starts a fast path with automatic NIC selection.
 pub(super) fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
     let far = build(taking);
     (far, start())
@@ -124,7 +125,7 @@ pub(super) fn dial_in(fast: &FastPath) {
     fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
 }
 
-/// Waits until the fast path is as expected; what it says then.
+/// Waits until the fast path's status satisfies `is_so`, and returns the status text.
 pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) -> bool) -> String {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -145,7 +146,8 @@ pub(super) fn is_off(standing: &Standing) -> bool {
     standing.cards.is_empty()
 }
 
-/// Has the LAC send a subscriber's packet to an Ethernet address of ours; the frame that comes to the router, if one does.
+/// Sends a subscriber's packet from the LAC to the MAC address `own`. Returns the frame that reaches the
+/// router, if any.
 pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
     let packet = udp(false, 4000, 7, 50);
     let mut frame = from_lac(&tunnel(4), 0, &message(&packet));
@@ -210,7 +212,7 @@ fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
     assert_eq!((counted.up, counted.of("size")), (1, 1));
 }
 
-/// The program at the near end of `core`, without a fast path.
+/// Attaches the XDP program to `core`, without starting a fast path.
 fn attach_core() -> (u32, Ports) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
@@ -281,7 +283,7 @@ mod debian_kernel {
     }
 }
 
-/// Whether this kernel sends probes. Where it refuses, what it says of a card is all there is.
+/// Returns whether this kernel allows ARP probes through XDP. If not, only the driver's feature flags decide.
 fn sends_probes() -> bool {
     let (core, mut ports) = attach_core();
     match ports.probe(core, &[0; LEAST_FRAME], 1) {
@@ -310,7 +312,7 @@ fn a_card_opens_when_somebody_has_answered_there() {
     wait_for(&fast, "closed again", |standing| standing.cards == ["access"]);
 }
 
-/// Without GRO the far end of a pair takes no frames that a program sends, and nobody is told.
+/// Without GRO, a veth peer silently drops XDP-redirected frames.
 #[test]
 fn a_card_whose_other_end_swallows_frames_stays_closed() {
     let (far, fast) = begin(&["lac"]);
@@ -319,7 +321,7 @@ fn a_card_whose_other_end_swallows_frames_stays_closed() {
         let is_closed = !standing.cards.iter().any(|card| card == "core");
         is_closed && standing.why.as_ref().is_some_and(|why| why.contains("core: "))
     });
-    // Linux tells from 6.3 on, and where it does not the trial shows it.
+    // Linux 6.3 and later report this. On older kernels, the ARP probe detects it.
     let reasons = [
         "core: the veth peer does not accept",
         "core: 203.0.113.2 has not answered",
@@ -332,7 +334,7 @@ fn a_card_whose_other_end_swallows_frames_stays_closed() {
 #[test]
 fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    // Of this thread alone, which keeps CAP_NET_ADMIN.
+    // This affects only the current thread, which keeps CAP_NET_ADMIN.
     nix::unistd::setfsgid(1701.into());
     nix::unistd::setfsuid(1701.into());
     assert!(std::fs::read("/proc/thread-self/net/ip_tables_names").is_err());
@@ -430,7 +432,8 @@ fn a_neighbour_who_changes_his_address_is_found_again() {
         match send_up(&lac, &isp, OWN) {
             Some(frame) if frame[..6] == OTHER => break,
             Some(_) => {}
-            // It went up, and the slow path has the kernel look for the neighbour.
+            // The packet took the slow path, which would make the kernel resolve the neighbour. Simulate
+            // that.
             None => {
                 let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
                 let _ = socket.send_to(&[0], "203.0.113.2:9");

@@ -12,9 +12,10 @@ use crate::io::fast::ports::index_of;
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
-/// A packet has to be held up between two instructions, which only some of millions are.
+/// Test duration. A race needs a packet to be delayed between two instructions, which happens only a few
+/// times in millions.
 const TIME: Duration = Duration::from_secs(3);
-/// Where a datagram for a LAC has the LAC's id of the session.
+/// Offset of the LAC's session ID in a downstream frame.
 const SESSION_AT: usize = ETHERNET + 20 + 8 + 4;
 
 /// The session that gets the packets, its neighbour in the maps, and one with a network that contains both addresses.
@@ -60,7 +61,8 @@ fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
     );
 }
 
-/// How many packets have left in the session `to`, and how many in another.
+/// Sends packets for the test's duration. Returns how many were forwarded to the session `to`, and how many
+/// to another.
 fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
     let core = index_of("core").expect("it is there");
     let frame = ethernet(&turned(&udp(false, 4000, 7, 50)));
@@ -77,7 +79,7 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
     (delivered, astray)
 }
 
-/// The kernel uses the memory of an entry of a hash for the next one at once, also while a program looks at it.
+/// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
 #[test]
 fn names_that_are_written_anew_lead_to_nobody_else() {
     under_load(|bed, sessions| {

@@ -1,4 +1,4 @@
-//! Ethernet pseudowires on the fast path, and trunks among the NICs.
+//! Tests of Ethernet pseudowires and their trunks on the fast path.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn usable(is_whole: bool) -> Vec<UsableTrunk> {
     vec![UsableTrunk { interface, is_whole }]
 }
 
-/// The maps of the trunks must live as long as the bed.
+/// Builds a fixture with a trunk. The returned trunk maps must live as long as the fixture.
 fn bed(is_whole: bool) -> (Bed, TrunkPorts) {
     build_network();
     let interfaces = add_trunk();
@@ -85,7 +85,7 @@ fn attach(
     bed.apply(TableUpdate::Attach(ids(), true));
 }
 
-/// `tags` are in front of the type.
+/// Builds a frame with `tags` before the EtherType.
 fn frame(tags: &[u8], payload: usize) -> Vec<u8> {
     let payload: Vec<u8> = (0..payload).map(|at| at as u8).collect();
     [&HOSTS[..], tags, &[0x88, 0xb5], &payload].concat()
@@ -189,7 +189,7 @@ fn other_frames_take_the_slow_path_unchanged() {
     };
     let mut expect_slow =
         |interface, frame: Vec<u8>| assert_eq!(bed.kernel.try_out(interface, &frame), (PASS, frame));
-    // A group as destination or source, no source, an 802.1ad tag, no tag, and too many bytes.
+    // Multicast destination, multicast source, zero source, an 802.1ad tag, no tag, and an oversized frame.
     for frame in [
         with(0, &[1]),
         with(6, &[1]),

@@ -17,7 +17,7 @@ use crate::samples::filters::filter;
 use crate::samples::packets::udp;
 use crate::samples::random::{packets, step};
 
-/// A PPP frame of session 11 in tunnel 4.
+/// Wraps a packet in an L2TP data message of session 11 in tunnel 4.
 pub(super) fn message(packet: &[u8]) -> Vec<u8> {
     let protocol = if packet[0] >> 4 == 4 { 0x21 } else { 0x57 };
     [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
@@ -106,7 +106,7 @@ fn filters_let_pass_what_they_let_pass_on_the_slow_path() {
 
 #[test]
 fn rates_are_held_by_both_paths_together() {
-    /// Octets a second: so slow that the time that this test takes changes nothing.
+    /// Bytes per second. The rate is so low that the test's run time does not matter.
     const RATE: u64 = 10;
     let packet = udp(false, 4000, 7, 72);
     assert_eq!(packet.len(), 100);
@@ -153,7 +153,7 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
     let packet = udp(false, 4000, 7, 29);
     let frame = from_lac(&tunnel(4), 0, &message(&packet));
     let mut bed = Bed::new(&[tunnel(4)], &[]);
-    // The rates are so low that the time that this test takes changes nothing.
+    // The rates are so low that the test's run time does not matter.
     for (medium, fixed, expected) in [
         (Medium::Ethernet, 0, 21),
         (Medium::Atm, 0, 14),
@@ -192,7 +192,7 @@ fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share
 
     let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
     let mut owner = session(4, 11, [10, 0, 0, 1]);
-    // The burst lasts 100 s, so the time that this test takes changes nothing.
+    // The burst lasts 100 s, so the test's run time does not matter.
     let membership = Membership {
         numbers: [1, 0, 255],
         weight: 2,

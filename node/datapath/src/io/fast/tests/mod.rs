@@ -40,9 +40,9 @@ const PASS: u32 = 2;
 const REDIRECT: u32 = 4;
 const ETHERNET: usize = 14;
 const LEAST_FRAME: usize = 60;
-/// Of both interfaces.
+/// The MAC address of both local interfaces.
 const OWN: [u8; 6] = [2, 0, 0, 0, 0, 9];
-/// Of the LAC, and of the router in the core.
+/// The MAC addresses of the LAC and of the core router.
 const LAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 const ROUTER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 const POLICY: Policy = Policy {
@@ -59,7 +59,7 @@ static NOTHING_EXPECTED: Expected = Expected {
     trunks: Vec::new(),
 };
 
-/// The LNS of [`tunnel`] between its LAC, 192.0.2.1 or 2001:db8:1::1, and the core.
+/// A script that places the LNS of [`tunnel`] between its LAC (192.0.2.1 or 2001:db8:1::1) and the core.
 const NETWORK: &str = "set -e
 ip link set lo up
 ip link add access address 02:00:00:00:00:09 type veth peer name lac
@@ -79,7 +79,7 @@ ip neigh replace 2001:db8::2 lladdr 02:00:00:00:00:02 dev core nud permanent
 echo 1 >/proc/sys/net/ipv4/ip_forward
 echo 1 >/proc/sys/net/ipv6/conf/all/forwarding";
 
-/// This thread moves to a network namespace of its own.
+/// Moves this thread to a new network namespace and builds the test network there.
 fn build_network() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let built = Command::new("sh")
@@ -94,12 +94,12 @@ fn build_network() {
     ["lac", "isp"].into_iter().for_each(take_redirected);
 }
 
-/// Without this a veth takes no packets that come from a program.
+/// Enables GRO, without which a veth drops XDP-redirected frames.
 fn take_redirected(interface: &str) {
     const ETHTOOL_SGRO: u32 = 0x2c;
     let mut value = [ETHTOOL_SGRO, 1];
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
-    // SAFETY: the kernel reads two words by the pointer, which is valid during the call.
+    // SAFETY: the kernel reads two words through the pointer, which is valid during the call.
     let done = unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
@@ -117,7 +117,8 @@ fn interfaces() -> [String; 2] {
 
 const CAPACITY: crate::dataplane::fast::Capacity = crate::dataplane::fast::Capacity::new(200_000);
 
-/// There is no TUN: subscribers' packets are routed as if they came from the LAC.
+/// Builds a configuration without a TUN device. Subscriber packets are routed as if they arrived on the
+/// access interface.
 fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathConfig<'a> {
     FastPathConfig {
         interfaces,
@@ -130,12 +131,12 @@ fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathCon
     }
 }
 
-/// The program in the kernel and the table of a packet thread, which are told the same.
+/// Test fixture: the XDP program and a slow-path forwarding table, which receive the same updates.
 struct Bed {
     kernel: Kernel,
     plan: Plan,
     table: ForwardingTable,
-    /// Pairs of slots that nothing names any more.
+    /// Slot pairs that no map key points to any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
     _hooks: Vec<Hook>,
 }
@@ -174,14 +175,14 @@ impl Bed {
             match change {
                 Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
                 Change::Retire(pair, shared) => self.retired.push((pair, shared)),
-                // No test changes filters while a packet is on its way.
+                // No test changes filters while a packet is in flight.
                 Change::RetireList(list) => self.plan.free_list(list),
                 _ => {}
             }
         }
     }
 
-    /// Slots that are over may be used again.
+    /// Makes retired slots available for reuse.
     fn take_back(&mut self) {
         wait_for_packets();
         for (pair, shared) in self.retired.drain(..) {
@@ -195,7 +196,7 @@ impl Bed {
     }
 }
 
-/// A LAC's datagram as it comes to the interface.
+/// Builds the Ethernet frame of a datagram from the LAC.
 fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
     let mut outer = Vec::new();
     let (from, to) = (entry.peer, entry.local.expect("an address"));
@@ -221,7 +222,7 @@ fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
     ethernet(&outer)
 }
 
-/// For the interface with [`OWN`].
+/// Wraps a packet in an Ethernet frame addressed to [`OWN`].
 fn ethernet(packet: &[u8]) -> Vec<u8> {
     let kind = if packet[0] >> 4 == 4 { [8, 0] } else { [0x86, 0xdd] };
     [&OWN[..], &[2, 0, 0, 0, 0, 8], &kind, packet].concat()

@@ -1,4 +1,4 @@
-//! Forwarding goes on when the kernel forgets a next hop.
+//! Tests that forwarding continues when a next hop disappears from the kernel's neighbour table.
 
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,7 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     }
 }
 
-/// No packet takes the slow path here, so only the daemon can make the kernel ask.
+/// No packet takes the slow path here, so only the daemon can trigger neighbour resolution.
 #[test]
 fn a_running_daemon_resolves_a_flushed_next_hop_again() {
     const NEW: [u8; 6] = [2, 0, 0, 0, 0, 7];

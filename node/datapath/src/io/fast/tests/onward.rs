@@ -21,7 +21,7 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
     bed.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
     bed.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
 
-    // An LCP Echo-Request: PPP itself goes this way too.
+    // An LCP Echo-Request: PPP control frames are switched on the fast path too.
     let frame = [0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 1, 2, 3, 4];
     let ways = [("access", &lac, &next, 0, 1), ("core", &next, &lac, 1, 0)];
     for (interface, from, to, own, other) in ways {
@@ -43,7 +43,7 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
             // The DSCP is kept. The ECN field is not, because the next peer may not propagate marks.
             let mut expected = from_lac(&back, 0x48, &expected[start..]);
             expected.resize(expected.len().max(LEAST_FRAME), 0);
-            // Identification, DF and the checksums are its own.
+            // Ignore the Identification, DF and the checksums, which the XDP program sets differently.
             let same = |frame: &[u8]| [&frame[14..18], &frame[22..24], &frame[26..40], &frame[42..]].concat();
             assert_eq!(same(&out), same(&expected));
         }
@@ -53,7 +53,7 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
     let sent = sessions.map(|session| session.shared.totals().sent_octets);
     assert_eq!(sent, [24, 24]);
 
-    // Without the other session there is nowhere to go.
+    // Without the other leg, the frame goes to the slow path.
     bed.apply(TableUpdate::RemoveSession(ids[1].0, ids[1].1));
     let payload = [&[0, 2, 0, 4, 0, 11][..], &frame].concat();
     let (verdict, _) = bed.kernel.try_out("access", &from_lac(&lac, 0, &payload));

@@ -1,4 +1,5 @@
-//! Tests of sessions with `rate_mode = "police"`. The rates are so low that the time that a test takes changes nothing.
+//! Tests of sessions with `rate_mode = "police"`. The rates are so low that a test's run time does not
+//! matter.
 
 use super::limits::{message, reply};
 use super::*;

@@ -1,4 +1,5 @@
-//! When the program is attached, and that it stays. The veth pairs stand in for NICs whose drivers reset the link.
+//! Tests when the XDP program is attached, and that it stays attached. The veth pairs simulate NICs whose
+//! drivers reset the link.
 
 use aya::programs::XdpMode;
 

@@ -19,10 +19,10 @@ use crate::samples::packets::{ACK, Tcp, udp};
 use crate::samples::random::{self, step};
 
 const SYN: u8 = 2;
-/// Octets of a VLAN's tag in front of a frame's kind.
+/// A VLAN tag, which is inserted before the EtherType.
 const TAG: [u8; 4] = [0x81, 0, 0x20, 7];
 
-/// How a LAC may write what stands before a packet, and what goes wrong with its datagram behind the UDP header.
+/// The header variants that a LAC may use, and an optional corruption of the UDP payload.
 #[derive(Clone, Debug)]
 struct Datagram {
     tos: u8,
@@ -78,7 +78,7 @@ impl Datagram {
         message
     }
 
-    /// As it comes from a switch.
+    /// Adds a VLAN tag if this variant has one.
     fn tagged(&self, mut frame: Vec<u8>) -> Vec<u8> {
         if self.is_tagged {
             frame.splice(12..12, TAG);
@@ -87,7 +87,7 @@ impl Datagram {
     }
 }
 
-/// The first segments of connections, whose MSS is held.
+/// Generates TCP SYN segments, which are subject to MSS clamping.
 fn opening() -> impl Strategy<Value = Vec<u8>> {
     let options: Vec<&'static [u8]> = vec![
         &[],
@@ -110,7 +110,7 @@ fn opening() -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// From A to B becomes from B to A.
+/// Returns the packet with its source and destination addresses swapped.
 pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
     let mut packet = packet.to_vec();
     let (at, length) = if packet[0] >> 4 == 4 { (12, 4) } else { (8, 16) };
@@ -119,7 +119,7 @@ pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
     packet
 }
 
-/// What the kernel does to each packet that it forwards.
+/// Decrements the TTL or hop limit, as the kernel does when it forwards a packet.
 pub(super) fn one_hop_less(packet: &mut [u8]) {
     if packet[0] >> 4 == 4 {
         packet[8] -= 1;
@@ -131,7 +131,7 @@ pub(super) fn one_hop_less(packet: &mut [u8]) {
 }
 
 impl Bed {
-    /// Whether the fast path took it.
+    /// Compares both paths for an upstream packet. Returns whether the fast path forwarded it.
     fn up(&mut self, entry: &TunnelEntry, datagram: &Datagram, packet: &[u8]) -> Result<bool, TestCaseError> {
         let mut octets = datagram.payload(packet);
         let frame = datagram.tagged(from_lac(entry, datagram.tos, &octets));
@@ -159,7 +159,7 @@ impl Bed {
         Ok(true)
     }
 
-    /// The same of a packet from the core.
+    /// Compares both paths for a downstream packet. Returns whether the fast path forwarded it.
     fn down(
         &mut self,
         entry: &TunnelEntry,
@@ -197,7 +197,7 @@ impl Bed {
     }
 }
 
-/// Of TCP and UDP.
+/// Returns whether the TCP or UDP checksum is valid.
 fn has_right_sum(packet: &[u8], view: &View) -> bool {
     let segment = &packet[view.header..view.length];
     checksum::add(pseudo_header(packet, view), checksum::sum(segment)) == 0xffff
@@ -208,8 +208,9 @@ fn pseudo_header(packet: &[u8], view: &View) -> u32 {
     checksum::pseudo_header(&packet[addresses], view.protocol, view.length - view.header)
 }
 
-/// What stands before the L2TP header, as the kernel would have written it for a socket. Only around a whole packet the checksum is right that
-/// UDP has over IPv6: it is reckoned from that of the packet.
+/// Checks that the outer IP and UDP headers are those that the kernel would write for a socket. The outer UDP
+/// checksum over IPv6 is derived from the inner checksum, so it is checked only if that one is valid
+/// (`is_whole`).
 fn check_outer(
     frame: &[u8],
     entry: &TunnelEntry,
@@ -238,7 +239,7 @@ fn check_outer(
     Ok(())
 }
 
-/// Random packets each way, most of which are plain.
+/// Compares both paths on random, mostly ordinary packets in both directions.
 fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
     owner.ipv6 = true;
     owner.routes.push("2020:2020::/32".parse().expect("a prefix"));
@@ -300,7 +301,8 @@ fn so_they_do_for_a_lac_with_ipv6() {
     compare(&entry, session(4, 11, [10, 0, 0, 1]));
 }
 
-/// As a virtual interface hands it over whose other end offloads checksums.
+/// Returns the packet with a partial checksum, as it arrives on a virtual interface whose peer offloads
+/// checksums.
 fn unfinished(packet: &[u8]) -> Vec<u8> {
     let view = View::parse(packet).expect("well formed");
     let at = view.header + if view.protocol == ip::UDP { 6 } else { 16 };
@@ -342,7 +344,7 @@ fn a_checksum_that_was_left_to_the_card_is_finished() {
             assert_eq!(inside(&unfinished(&whole)), inside(&whole));
         }
     }
-    // One that is just wrong stays so, for its receiver to see.
+    // A checksum that is simply wrong stays wrong, so that the receiver detects it.
     let mut broken = turned(&udp(false, 4000, 7, 100));
     broken[100] ^= 1;
     assert_eq!(inside(&broken)[20..], broken[20..]);

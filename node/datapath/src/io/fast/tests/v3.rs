@@ -1,4 +1,4 @@
-//! L2TPv3 on the fast path, in every data format and over both transports and both IP versions.
+//! Tests of L2TPv3 on the fast path, in every data format and over both transports and both IP versions.
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::v3::{Format, Transport};
@@ -62,7 +62,7 @@ fn check_up(bed: &mut Bed, entry: &TunnelEntry, receive: Format) {
         (REDIRECT, &routed(packet.clone())[..]),
         "{receive:?} {entry:?}"
     );
-    // The slow path judges any other Session ID, cookie or sublayer.
+    // Any other Session ID, cookie or sublayer is left to the slow path.
     for at in transport.lead() - 4..receive.header_len(transport) {
         let mut wrong = right.clone();
         wrong[at] ^= 0x40;

@@ -23,7 +23,8 @@ use crate::io::poller::Poller;
 use crate::io::tun::{Offload, TunQueue, WriteRing};
 use crate::samples::entries::{session, tunnel};
 
-/// Tunnels 4 and 8, each with a session 10; a worker whose TUN takes large packets, the LAC and the TUN's other end.
+/// Creates a worker with TUN offloads and tunnels 4 and 8, each with a session 10. Also returns the LAC's
+/// socket and the other end of the TUN queue.
 fn lns() -> (Worker, UdpSocket, OwnedFd) {
     let (mut worker, _, _) = worker();
     let (tun, core) = socketpair(
@@ -57,7 +58,7 @@ fn lns() -> (Worker, UdpSocket, OwnedFd) {
     (worker, lac, core)
 }
 
-/// A datagram of the subscriber of `tunnel` in a data message; `source` is the last octet of its address.
+/// Builds a data message for `tunnel` that carries a UDP packet from 10.0.0.`source`.
 fn data(tunnel: u8, source: u8, identification: u16) -> Vec<u8> {
     let mut header = etherparse::Ipv4Header::new(
         28,
@@ -85,7 +86,8 @@ fn send(lac: &UdpSocket, datagrams: &[Vec<u8>], to: SocketAddr) {
     assert_eq!(sent, Ok(whole.len()));
 }
 
-/// What was written to the TUN: octets of payload in each packet, 0 for a single one, and the length of all.
+/// Returns the GSO segment size (0 without GSO) and the total length of each packet written to the TUN
+/// device.
 fn written(core: &OwnedFd) -> Vec<(u16, usize)> {
     let mut buffer = [0; 70_000];
     std::iter::from_fn(|| {
@@ -97,7 +99,7 @@ fn written(core: &OwnedFd) -> Vec<(u16, usize)> {
     .collect()
 }
 
-/// The packets that were written to the TUN, none of them large.
+/// Returns the packets written to the TUN device, and asserts that none uses GSO.
 fn whole(core: &OwnedFd) -> Vec<Vec<u8>> {
     let mut buffer = [0; 70_000];
     std::iter::from_fn(|| {
@@ -150,7 +152,7 @@ fn a_refused_large_packet_counts_as_the_packets_in_it() {
     assert_eq!((totals.uplink, totals.dropped(DropReason::TunRefused)), (0, 3));
 }
 
-/// Without the ring, and with it.
+/// Runs with and without io_uring.
 #[test]
 fn packets_of_many_flows_are_all_written_in_order() {
     let written_with = |with_ring: bool| {
@@ -161,7 +163,8 @@ fn packets_of_many_flows_are_all_written_in_order() {
             .map(|at| [data(4, 4, 1), data(8, 8, 1)][usize::from(at) % 2].clone())
             .enumerate()
             .map(|(at, mut datagram)| {
-                // Another port each, but for the last ten; no checksum is right then and nothing joins.
+                // Vary the port, except in the last ten packets. This also invalidates the checksums, so
+                // nothing is coalesced.
                 datagram[31] = at.min(30) as u8;
                 datagram
             })
@@ -210,7 +213,7 @@ fn a_node_that_may_not_forward_drops_each_packet() {
     assert_eq!(worker.table.session(index).shared.totals().received_packets, 0);
 }
 
-/// What a batch holds goes by parts if it is more than the coalescer holds.
+/// A batch that exceeds the coalescer's capacity is written in several parts.
 #[test]
 fn a_batch_of_more_packets_than_are_held_at_once_is_written_whole() {
     let (mut worker, lac, core) = lns();
@@ -221,7 +224,8 @@ fn a_batch_of_more_packets_than_are_held_at_once_is_written_whole() {
         send(&lac, &datagrams, worker.shard.sockets[0].address);
     }
     worker.receive(0, &mut receive);
-    // The pair of sockets in place of the TUN holds fewer than come: what it refuses is counted.
+    // The socket pair that replaces the TUN device cannot hold all packets. The rejected ones must be
+    // counted.
     let totals = worker.shard.counters.totals();
     let packets: usize = written(&core).iter().map(|(_, length)| (length - 28) / 20).sum();
     assert_eq!(totals.received, messages as u64 * 64);
@@ -233,7 +237,7 @@ fn a_batch_of_more_packets_than_are_held_at_once_is_written_whole() {
     assert!(totals.uplink > 0);
 }
 
-/// What another shard handed over was sent before what has come to this shard's socket since.
+/// Datagrams from another shard are older than those in this shard's socket.
 #[test]
 fn what_was_handed_over_comes_before_what_waits_in_the_socket() {
     let (mut worker, lac, core) = lns();
@@ -252,7 +256,7 @@ fn what_was_handed_over_comes_before_what_waits_in_the_socket() {
     let neighbour = &worker.shard.shards[0].handed_over;
     neighbour.try_send(handed_over).expect("there is room");
     let mut longer = data(4, 4, 2);
-    longer[13] += 1; // its length, and so its checksum's difference: it joins nothing
+    longer[13] += 1; // changes the length and breaks the checksum, which prevents coalescing
     longer.push(0);
     lac.send_to(&longer, to).expect("loopback takes it");
     let mut poller = Poller::default();
@@ -321,7 +325,8 @@ fn control_traffic_survives_a_stall_unless_the_stall_was_long() {
     }
 }
 
-/// Stale sessions' clients begin anew for ever; a node alone knows that they are over.
+/// Clients of stale sessions retry forever. Only a standalone node can be sure that such a session does not
+/// exist.
 #[test]
 fn frames_of_unknown_sessions_are_shown_to_the_control_side_in_a_cluster_and_not_too_many() {
     let (mut worker, lac, _core) = lns();
@@ -348,7 +353,8 @@ fn frames_of_unknown_sessions_are_shown_to_the_control_side_in_a_cluster_and_not
     assert_eq!(counted(true), (all, all + 3 + 3));
 }
 
-/// What the carrier's network marks outside goes on inside, and what cannot be marked is dropped.
+/// A CE mark from the carrier's network is copied to the inner packet. A packet that is not ECN-capable is
+/// dropped instead.
 #[test]
 fn congestion_that_is_marked_outside_is_told_inside() {
     let (mut worker, lac, core) = lns();

@@ -1,4 +1,4 @@
-//! Packets at random: each comes out as it went in, and those of a flow in their order.
+//! Property tests: coalescing followed by GSO reproduces every packet and keeps each flow in order.
 
 use proptest::prelude::*;
 

@@ -1,7 +1,8 @@
 //! Decides which node sends an accounting record to its server group.
 //!
-//! The tunnel's owner always keeps the record and its order. Another member only sends the packet in its place, so
-//! accounting needs no move of tunnel groups, and works even if every member lacks a different server group.
+//! The tunnel's owner always stores the records and keeps them in order. Another member only sends the packet
+//! on its behalf, so accounting needs no move of tunnel groups, and works even if every member lacks a
+//! different server group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,12 +20,12 @@ const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Running members report their server groups within this time after this node has started.
 const STARTUP: Duration = Duration::from_secs(10);
 
-/// What to do with a record.
+/// How an accounting record is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// This node sends it.
+    /// This node sends the record.
     Local,
-    /// That member sends it.
+    /// The given member sends the record.
     Through(NodeId),
     /// A member may have the server group, but none can send the record now.
     Hold,
@@ -65,7 +66,7 @@ impl Assessor {
         self.notes.values().any(|(_, note)| !note.accounts.is_empty())
     }
 
-    /// The route of a record whose server group this node has.
+    /// Returns the route of a record whose server group is configured on this node.
     pub fn route(&mut self, group: &str) -> Route {
         match self.outages.get_mut(&accounting(group)) {
             None => Route::Local,
@@ -79,8 +80,8 @@ impl Assessor {
         }
     }
 
-    /// The route of a record whose server group has no accounting server on this node. `is_known`: the group exists here,
-    /// so accounting was switched off on purpose.
+    /// Returns the route of a record whose server group has no accounting server on this node. `is_known`
+    /// means that the group exists here, so accounting was switched off on purpose.
     pub fn route_without_server(&mut self, group: &str, is_known: bool) -> Route {
         match self.helper(group) {
             Some(node) => Route::Through(node),
@@ -94,7 +95,7 @@ impl Assessor {
         }
     }
 
-    /// The member that takes over a record for which this node has waited so long.
+    /// Returns the member that should relay a record that has been unanswered for `waited`.
     pub fn detour(&self, group: &str, waited: Duration) -> Option<NodeId> {
         let limit = match () {
             () if self.outages.contains_key(&accounting(group)) => TRIAL,
@@ -105,10 +106,10 @@ impl Assessor {
         self.helper(group).filter(|_| waited >= limit)
     }
 
-    /// Another member has delivered a record that this node had tried in vain from `tried` on.
+    /// Records that another member delivered a record that this node had failed to deliver since `tried`.
     ///
-    /// The first success may mean that the server has just returned for all nodes. A failure here between two successes
-    /// there proves an outage, even if the server ignores Status-Server.
+    /// The first success may mean that the server has just returned for all nodes. A local failure between
+    /// two relayed successes proves an outage, even if the server ignores Status-Server.
     pub fn handle_detour_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
         if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
             let outage = Outage {
@@ -119,7 +120,7 @@ impl Assessor {
         }
     }
 
-    /// A member could not deliver a record for this node.
+    /// Records that a member could not deliver a record for this node.
     pub fn handle_relay_failed(&mut self, node: NodeId) {
         self.routes.failed = node;
     }
@@ -146,8 +147,9 @@ impl Assessor {
             .is_some_and(|reach| reach.is_failing)
     }
 
-    /// A member that is down counts with its last note. `assume` decides for a member without one, given whether it
-    /// runs an older release.
+    /// Returns whether any other member has an accounting server in `group`. For a member that is down, its
+    /// last report applies. `assume` decides for a member without a report, given whether it runs an older
+    /// release.
     fn is_accounted_by_any(&self, group: &str, assume: impl Fn(bool) -> bool) -> bool {
         self.started.is_none()
             || self

@@ -1,4 +1,5 @@
-//! Three assessors with real RADIUS clients, against a scripted server in virtual time.
+//! Tests of the fitness assessment: three nodes with real RADIUS clients and a scripted server, in virtual
+//! time.
 
 use super::*;
 use crate::aaa::radius::client::{Ask, Client, Output, Settings};
@@ -18,7 +19,7 @@ struct Node {
     assessor: Assessor,
     client: Client,
     view: View,
-    /// How the others see it.
+    /// This node's state as the other nodes see it.
     peer: Peer,
     is_down: bool,
     cut_off: Vec<Purpose>,
@@ -65,7 +66,7 @@ impl World {
         self.nodes[index].view.has_radius = has_radius;
     }
 
-    /// The NAS-Identifier stands for the realm.
+    /// Sends a RADIUS request. The NAS-Identifier carries the realm.
     fn request(&mut self, index: usize, purpose: Purpose, realm: &str) {
         let nas = NasIdentity {
             identifier: realm.into(),

@@ -1,4 +1,4 @@
-//! How the client proves who it is: PAP (RFC 1334), CHAP (RFC 1994), MS-CHAPv2 (RFC 2759).
+//! Client-side authentication: PAP (RFC 1334), CHAP (RFC 1994) and MS-CHAPv2 (RFC 2759).
 
 use holdfast_ppp_client::mppe::Mppe;
 use holdfast_ppp_client::mschap;
@@ -18,7 +18,7 @@ const PAP_REQUEST: u8 = 1;
 const PAP_ACK: u8 = 2;
 const PAP_NAK: u8 = 3;
 
-/// Option 3 of LCP as it names each method.
+/// Values of the LCP Authentication-Protocol option (type 3).
 const PAP_VALUE: &[u8] = &[0xc0, 0x23];
 const CHAP_VALUE: &[u8] = &[0xc2, 0x23, 0x05];
 const MS_CHAP_VALUE: &[u8] = &[0xc2, 0x23, 0x81];
@@ -55,7 +55,8 @@ impl Method {
 }
 
 impl Authentication {
-    /// The method behind the server's option, or the value that the client would rather see there.
+    /// Returns the method that the server's option requests, or else the option value to suggest in a
+    /// Configure-Nak.
     pub fn judge(self, asked: &[u8]) -> Result<Method, &'static [u8]> {
         let (method, wanted) = match asked {
             PAP_VALUE => (Some(Method::Pap), PAP_VALUE),
@@ -88,8 +89,9 @@ impl Client {
         }
     }
 
-    /// Repeats the request or the response: its answer may be lost, and nothing but the answer lets the client go
-    /// on (RFC 1994 §4.2 has the server take repeated responses for that reason).
+    /// Retransmits the PAP request or CHAP response, because the server's reply may be lost and the client
+    /// cannot proceed without it. RFC 1994 §4.2 requires the server to accept repeated responses for this
+    /// reason.
     pub(super) fn repeat_authentication(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
         if self.lcp.tries >= MAX_TRIES {
             return self.fail("authentication unanswered");
@@ -201,7 +203,7 @@ pub(super) fn chap_response(id: u8, secret: &[u8], challenge: &[u8]) -> [u8; 16]
         .into()
 }
 
-/// What the server says when it refuses (RFC 1334 §2.2.2, RFC 1994 §4.2).
+/// Formats the failure reason from the server's rejection message (RFC 1334 §2.2.2, RFC 1994 §4.2).
 fn refused(message: &[u8]) -> String {
     format!("authentication refused: {}", String::from_utf8_lossy(message))
 }

@@ -1,4 +1,4 @@
-//! The client's IPCP (RFC 1332, RFC 1877): asks for an address and takes what it is given.
+//! The client's IPCP (RFC 1332, RFC 1877): requests an address and accepts the one that the server assigns.
 
 use std::net::Ipv4Addr;
 

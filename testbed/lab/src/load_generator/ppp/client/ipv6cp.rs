@@ -1,4 +1,5 @@
-//! The client's IPV6CP (RFC 5072): names its interface when the server asks, and takes another name if it is given one.
+//! The client's IPV6CP (RFC 5072): proposes an interface identifier after the server's request, and adopts
+//! the one in a Configure-Nak.
 
 use holdfast_ppp_client::packet::{self, Packet, options, push_option};
 
@@ -7,7 +8,8 @@ use super::{Client, Context, Phase};
 const INTERFACE_IDENTIFIER: u8 = 1;
 
 impl Client {
-    /// The server repeats its request until both sides agree, so ours, which follows each of them, needs no timer.
+    /// Handles an IPV6CP packet. No timer is needed: the server retransmits its request until both sides
+    /// agree, and the client sends its own after each one.
     pub(super) fn handle_ipv6cp(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) {
         if !ctx.login.ipv6 || !matches!(self.phase, Phase::Network | Phase::Open) {
             return;

@@ -1,4 +1,4 @@
-//! The client's LCP (RFC 1661 §6): MRU, magic number, the server's wish for authentication.
+//! The client's LCP (RFC 1661 §6): negotiates the MRU, the magic number and the authentication protocol.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl Client {
     pub(super) fn handle_lcp(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) -> Option<Event> {
         match packet.code {
             packet::CONFIGURE_REQUEST => {
-                // One that is repeated has the identifier of the first.
+                // A retransmission has the same identifier as the original.
                 let repeated = self.lcp_asked.replace(packet.id) == Some(packet.id);
                 self.lcp_requests += u32::from(!repeated);
                 self.handle_lcp_request(ctx, packet)
@@ -68,7 +68,7 @@ impl Client {
         );
     }
 
-    /// The options of our request: also what a LAC would have agreed on the client's behalf.
+    /// Returns the options of the client's Configure-Request. Proxy LCP uses the same options.
     pub(super) fn lcp_options(&self, mru: Option<u16>) -> Vec<u8> {
         let mut data = Vec::new();
         if let Some(mru) = mru.filter(|_| !self.refused_mru) {
@@ -131,7 +131,8 @@ impl Client {
         event
     }
 
-    /// The answer's code, the method agreed to and, for a Nak or Reject, its options.
+    /// Evaluates the server's options. Returns the reply code, the agreed authentication method, and the
+    /// options for a Nak or Reject.
     fn judge(&self, ctx: &Context<'_>, data: &[u8]) -> Option<(u8, Option<Method>, Vec<u8>)> {
         let mut method = None;
         let (mut naks, mut rejects) = (Vec::new(), Vec::new());
@@ -193,7 +194,7 @@ impl Client {
 
     fn advance_lcp(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
         if !self.lcp.is_open() {
-            // The server stalls a negotiation that we could go on with: our timer repeats our request.
+            // Keep the timer running, so that the client retransmits its request if the server stalls.
             self.deadline.get_or_insert(ctx.now + Duration::from_secs(3));
             return None;
         }

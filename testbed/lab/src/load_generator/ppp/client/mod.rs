@@ -1,7 +1,7 @@
-//! One subscriber's PPP: phases, timer and what befalls it.
+//! PPP state machine of one simulated subscriber: phases, restart timer and events.
 //!
-//! The client behaves as pppd does: it acknowledges the server's requests at once, repeats its own with the same
-//! identifier every three seconds, and goes down when a negotiation starts on an open link.
+//! Like pppd, the client acknowledges the server's requests at once, retransmits its own with the same
+//! identifier every three seconds, and takes an open link down when the server renegotiates.
 
 mod authentication;
 mod ipcp;
@@ -19,14 +19,14 @@ use rand::rngs::StdRng;
 
 pub use authentication::Authentication;
 
-/// How long the client waits before it repeats what was not answered (RFC 1661 §4.6).
+/// Time until an unanswered request is retransmitted (RFC 1661 §4.6).
 const RESTART: Duration = Duration::from_secs(3);
 /// Requests sent without an answer before the client gives up (RFC 1661 §4.6, Max-Configure).
 const MAX_TRIES: u8 = 10;
-/// How long a client that was told to wait leaves the first word to the server.
+/// How long a passive client waits for the server's first LCP request.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Who dials: what the credentials and wishes of one subscriber are.
+/// Credentials and PPP options of one subscriber.
 #[derive(Clone, Debug)]
 pub struct Login {
     pub user: String,
@@ -36,12 +36,13 @@ pub struct Login {
     pub ipv6: bool,
 }
 
-/// What a step of the client may use besides its own state.
+/// Inputs and output buffer for one step of the client.
 #[derive(Debug)]
 pub struct Context<'a> {
     pub now: Duration,
     pub login: &'a Login,
-    /// Whether an exact repeat of the last request on an open link is the network's doing and no renegotiation.
+    /// Whether the network may duplicate packets. If so, an exact copy of the last request on an open link is
+    /// not a renegotiation.
     pub network_repeats: bool,
     /// Whether the Configure-Ack for IPCP is to be held back.
     pub hold_acknowledgement: bool,
@@ -56,18 +57,18 @@ impl Context<'_> {
     }
 }
 
-/// What befell the client.
+/// An event that the client reports to its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// IPCP is open with this address.
     Opened { address: Ipv4Addr },
-    /// The server started a negotiation anew on an open link.
+    /// The server renegotiated an open link.
     Renegotiated,
     /// The server ended the link by a Terminate-Request.
     Terminated,
-    /// The server acknowledged our own Terminate-Request, or never did.
+    /// The client's Terminate-Request was acknowledged or timed out.
     Finished,
-    /// No way to go on, and why.
+    /// The link failed for the given reason.
     Failed(String),
     /// The client has acknowledged the server's IPCP request; the server's own acknowledgement is due next.
     Acknowledged,
@@ -75,21 +76,21 @@ pub enum Event {
     EchoAnswered,
 }
 
-/// Where the client stands.
+/// The client's PPP phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The server has the first word.
+    /// Waiting for the server's first LCP request.
     Quiet,
     Establish,
     Authenticate,
     Network,
     Open,
-    /// Our Terminate-Request is out.
+    /// The client has sent a Terminate-Request.
     Terminating,
     Ended,
 }
 
-/// One layer's negotiation: our request under way, and whether each side has acknowledged the other's.
+/// Negotiation state of LCP or IPCP: the client's pending request, and which requests are acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
 struct Layer {
     id: u8,
@@ -101,7 +102,7 @@ struct Layer {
 }
 
 impl Layer {
-    /// Begins anew with another identifier; what the server last asked stays known.
+    /// Restarts the negotiation with a new identifier. Keeps the record of the server's last request.
     fn restart(&mut self) {
         self.id = self.id.wrapping_add(1);
         self.tries = 0;
@@ -109,7 +110,7 @@ impl Layer {
         self.theirs_acknowledged = false;
     }
 
-    /// Asks again with other contents, hence another identifier.
+    /// Prepares a request with changed options, which needs a new identifier.
     fn revise(&mut self) {
         self.id = self.id.wrapping_add(1);
         self.ours_acknowledged = false;
@@ -135,21 +136,22 @@ pub struct Client {
     expected_proof: Option<Box<str>>,
     /// Identifier and data of the last response, until it is answered.
     chap_response: Option<(u8, Box<[u8]>)>,
-    /// After MS-CHAPv2. The client agrees to MPPE whenever the server requests it.
+    /// Set by MS-CHAPv2 authentication. The client accepts MPPE whenever the server requests it.
     mppe: Option<Box<Mppe>>,
     address: Ipv4Addr,
-    /// For IPv6.
+    /// IPv6 interface identifier.
     interface: [u8; 8],
     server: Option<Ipv4Addr>,
     /// The server's IPCP request whose acknowledgement is held back.
     held: Option<(u8, Box<[u8]>)>,
     lcp_requests: u32,
-    /// Identifier of the last of them.
+    /// Identifier of the server's last LCP Configure-Request.
     lcp_asked: Option<u8>,
 }
 
 impl Client {
-    /// A client whose link came up; it speaks first if `eager`, else leaves the server a second to do so.
+    /// Starts a client on a new link. If `eager`, it sends its LCP request at once; otherwise it waits a
+    /// second for the server's.
     pub fn start(ctx: &mut Context<'_>, eager: bool) -> Self {
         let mut client = Self::new(ctx);
         if eager {
@@ -195,7 +197,7 @@ impl Client {
         self.phase
     }
 
-    /// The client's own address, once given.
+    /// Returns the client's address, which is unspecified until IPCP assigns one.
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
@@ -205,7 +207,7 @@ impl Client {
         self.server
     }
 
-    /// LCP Configure-Requests of the server, repetitions left out.
+    /// Returns the number of LCP Configure-Requests from the server, excluding retransmissions.
     pub fn lcp_requests(&self) -> u32 {
         self.lcp_requests
     }
@@ -220,12 +222,12 @@ impl Client {
         self.held.is_some()
     }
 
-    /// When `handle_timeout` wants to be called.
+    /// Returns when to call `handle_timeout` next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.deadline
     }
 
-    /// Takes a control frame; user data is not the client's business.
+    /// Processes a PPP control frame. Data frames are ignored.
     pub fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame<'_>) -> Option<Event> {
         if self.phase == Phase::Ended {
             return None;
@@ -250,7 +252,7 @@ impl Client {
         }
     }
 
-    /// Repeats what was not answered.
+    /// Retransmits the unanswered request if the timer has expired.
     pub fn handle_timeout(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
         if self.deadline.is_none_or(|deadline| deadline > ctx.now) {
             return None;
@@ -280,14 +282,15 @@ impl Client {
         }
     }
 
-    /// Hangs up in PPP: Terminate-Request, answered or repeated once, then [`Event::Finished`].
+    /// Sends an LCP Terminate-Request. [`Event::Finished`] follows when it is acknowledged, or when its one
+    /// retransmission times out.
     pub fn terminate(&mut self, ctx: &mut Context<'_>) {
         self.phase = Phase::Terminating;
         self.lcp.restart();
         self.repeat_terminate(ctx);
     }
 
-    /// Asks the server for an LCP Echo-Reply.
+    /// Sends an LCP Echo-Request.
     pub fn send_echo(&self, ctx: &mut Context<'_>) {
         let magic = self.sent_magic().to_be_bytes();
         ctx.send(packet::PROTOCOL_LCP, packet::ECHO_REQUEST, self.lcp.id, &magic);
@@ -330,7 +333,7 @@ impl Client {
     }
 }
 
-/// Tells one request from another without keeping its octets.
+/// Hashes a request, so that duplicates can be recognized without storing it.
 fn fingerprint(data: &[u8]) -> u64 {
     use std::hash::{DefaultHasher, Hasher};
     let mut hasher = DefaultHasher::new();

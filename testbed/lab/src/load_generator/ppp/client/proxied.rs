@@ -1,4 +1,5 @@
-//! A client whose LAC has negotiated LCP and taken its credentials before the tunnel saw it (RFC 2661 §4.4.5).
+//! Proxy LCP and proxy authentication: a client whose LAC has already negotiated LCP and collected the
+//! credentials (RFC 2661 §4.4.5).
 
 use holdfast_ppp_client::packet::push_option;
 use holdfast_protocol::iana::proxy_authen;
@@ -12,10 +13,10 @@ use super::{Client, Context, Phase, RESTART};
 const CHALLENGE_LEN: usize = 16;
 
 impl Client {
-    /// The client as it stands when its call is connected, and what the LAC passes on in the ICCN.
+    /// Returns a client with LCP already open, and the proxy AVPs for the ICCN.
     ///
-    /// With [`Authentication::Pap`] the LAC has a password, else the answer to a CHAP challenge; there is no
-    /// standard way to pass MS-CHAPv2 on, so such a client counts as CHAP until the LNS negotiates anew.
+    /// The AVPs hold the password for [`Authentication::Pap`], and otherwise a CHAP response. There is no
+    /// standard for proxying MS-CHAPv2, so such a client uses CHAP until the LNS renegotiates.
     pub fn start_proxied(ctx: &mut Context<'_>) -> (Self, Proxy) {
         let mut client = Self::new(ctx);
         let method = match ctx.login.authentication {
