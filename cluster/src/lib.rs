@@ -37,7 +37,7 @@ pub mod replica;
 pub mod table;
 pub mod ways;
 
-mod extended;
+mod extended_commands;
 mod ids;
 #[cfg(test)]
 mod testing;

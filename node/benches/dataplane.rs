@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use etherparse::PacketBuilder;
-use holdfast::dataplane::downlink::{self, HEADROOM};
-use holdfast::dataplane::sequence::SendSequence;
-use holdfast::dataplane::uplink::{self, Policy, Uplink};
-use holdfast::dataplane::{ForwardingTable, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use holdfast_dataplane::downlink::{self, HEADROOM};
+use holdfast_dataplane::sequence::SendSequence;
+use holdfast_dataplane::uplink::{self, Policy, Uplink};
+use holdfast_dataplane::{ForwardingTable, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -59,7 +59,7 @@ fn table(sessions: u32) -> ForwardingTable {
         table.apply(TableUpdate::Session(SessionEntry {
             tunnel,
             session: id,
-            encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel, id),
+            encapsulation: holdfast_dataplane::Encapsulation::V2(tunnel, id),
             open: true,
             ipv6: true,
             interface_id: 1,
@@ -72,7 +72,7 @@ fn table(sessions: u32) -> ForwardingTable {
             sequencing: false,
             mppe: None,
             filters: 0,
-            limits: holdfast::dataplane::rate::Limits::default(),
+            limits: holdfast_dataplane::rate::Limits::default(),
             magics: Magics { local: 7, peer: 9 },
             shared: Arc::new(SessionShared::new(1, SendSequence::default())),
         }));

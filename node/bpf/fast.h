@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * Types that the XDP program shares with the daemon; node/dataplane/src/fast mirrors them in Rust. Addresses, ports
+ * Types that the XDP program shares with the daemon; node/dataplane/src/xdp mirrors them in Rust. Addresses, ports
  * and IDs are in network byte order. */
 #pragma once
 #include <linux/types.h>
@@ -33,7 +33,7 @@ struct flow_entry {
 	__u8 traits;
 	__u8 shift:6;		/* see `price` */
 	__u8 words:2;		/* in L2TPv3: how many words of `extras` follow the Session ID */
-	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/line.rs) */
+	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/line_overhead.rs) */
 	__u64 packets, octets;	/* only XDP writes these; later releases read them at this offset */
 	__u64 until;		/* the token bucket as a virtual clock, in steps since boot; the slow path charges it too */
 	__u32 price;		/* cost of 1 << shift bytes, in steps; 0: no rate limit */

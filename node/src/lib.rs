@@ -7,16 +7,6 @@ pub mod aggregates;
 mod aliases;
 pub mod call;
 pub mod cli;
-pub mod history;
-pub mod http;
-pub mod import;
-pub mod keeper;
-pub mod operator;
-pub mod quality;
-pub mod recovery;
 pub mod server;
-pub mod service;
-pub mod watchers;
-pub mod web;
 
 pub use aliases::*;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdfast::io::allocator::Allocator;
+use holdfast_io::process::allocator::Allocator;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -7,16 +7,17 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast::dataplane::mppe::{Chain, Checkpoint};
-use holdfast::dataplane::sequence::{BLOCK, SendSequence};
-use holdfast::dataplane::{DropReason, SessionShared, TableUpdate};
-use holdfast::io::inbound::INBOUND_CAPACITY;
-use holdfast::io::passage::{Destination, Lane, wire};
-use holdfast::io::{Inbound, NotPassed, Passage, PppRoute, SocketGroup, clock};
 use holdfast_cluster::NodeId;
+use holdfast_dataplane::mppe::{Chain, Checkpoint};
+use holdfast_dataplane::sequence::{BLOCK, SendSequence};
+use holdfast_dataplane::{DropReason, SessionShared, TableUpdate};
+use holdfast_io::inbound::INBOUND_CAPACITY;
+use holdfast_io::inter_node::{Destination, Lane, wire};
+use holdfast_io::{Inbound, NotPassed, Passage, PppRoute, SocketGroup, clock};
 use holdfast_protocol::TunnelId;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv6RecvTClass};
+
 use packet_harness::*;
 
 const SHARDS: usize = 4;
@@ -254,7 +255,7 @@ fn route(lns: &Lns, lac: &Lac, sequencing: bool, shared: Arc<SessionShared>) -> 
         session: session_id(2),
         local: Some(lns.address()),
         peer: lac.address(),
-        encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel_id(0x0a0b), session_id(0x0c0d)),
+        encapsulation: holdfast_dataplane::Encapsulation::V2(tunnel_id(0x0a0b), session_id(0x0c0d)),
         sequencing,
         shared,
     }

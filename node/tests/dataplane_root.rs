@@ -12,16 +12,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etherparse::{PacketBuilder, TcpOptionElement};
-use holdfast::dataplane::{DropReason, TableUpdate};
-use holdfast::io::{Tun, TunConfig, TunError};
+use holdfast_dataplane::{DropReason, TableUpdate};
+use holdfast_io::{Tun, TunConfig, TunError};
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv4Tos};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, sendto, setsockopt,
 };
-use packet_harness::*;
 use socket2::{Domain, Protocol, Socket, Type};
+
+use packet_harness::*;
 
 const SHARDS: usize = 4;
 const SUBSCRIBER: [u8; 4] = [10, 77, 0, 5];
@@ -354,7 +355,7 @@ fn control_goes_on_when_the_device_is_taken_away() {
     let message = lns.next(tunnel_id(TUNNEL).shard(SHARDS));
     assert!(matches!(
         message,
-        holdfast::io::Inbound::Control { tunnel: TUNNEL, .. }
+        holdfast_io::Inbound::Control { tunnel: TUNNEL, .. }
     ));
 }
 

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TcpOptionElement, TransportSlice};
-use holdfast::dataplane::sequence::SendSequence;
-use holdfast::dataplane::{DropReason, SessionShared, TableUpdate};
-use holdfast::io::{Tun, TunConfig};
+use holdfast_dataplane::sequence::SendSequence;
+use holdfast_dataplane::{DropReason, SessionShared, TableUpdate};
+use holdfast_io::{Tun, TunConfig};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
+
 use packet_harness::*;
 
 const TUNNEL: u16 = 0x0103;

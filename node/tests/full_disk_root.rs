@@ -2,8 +2,8 @@
 //! root.
 
 #[allow(dead_code, reason = "the tests of the cluster use all of it")]
-#[path = "cluster/site.rs"]
-mod site;
+#[path = "cluster/fixture.rs"]
+mod fixture;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,9 +11,9 @@ use std::path::Path;
 use std::process::Command;
 use std::thread;
 
+use fixture::{Site, member, stop_all, text};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
-use site::{Site, member, stop_all, text};
 
 /// Enough for five log segments, the counter files, and some space to fill.
 const SIZE: &str = "size=112m";

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdfast::config::{ClusterConfig, MemberConfig};
-use holdfast::metrics::Metrics;
-use holdfast::peers::issue::{Authority, Validity};
-use holdfast::peers::{Frame, Hello, Past, PeerEvents, Peers, PeersConfig, PeersHandle};
 use holdfast_cluster::NodeId;
+use holdfast_config::{ClusterConfig, MemberConfig};
+use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
+use holdfast_runtime::peers::{Frame, Hello, Past, PeerEvents, Peers, PeersConfig, PeersHandle};
+use holdfast_telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 
 const CLUSTER: &str = "c-1";

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use holdfast::aaa::radius::client::{Ask, EndpointSettings, Purpose, Settings};
-use holdfast::aaa::radius::request::Content;
-use holdfast::aaa::radius::{Builder, Code, verify_request};
-use holdfast::config::{Requirement, Secret, Transport};
-use holdfast::io::radius::{Answer, Radius};
+use holdfast_aaa::radius::client::{Ask, EndpointSettings, Purpose, Settings};
+use holdfast_aaa::radius::request::Content;
+use holdfast_aaa::radius::{Builder, Code, verify_request};
+use holdfast_config::{Requirement, Secret, Transport};
+use holdfast_runtime::radius_sockets::{Answer, Radius};
 use nix::sched::{CloneFlags, unshare};
 
 const SERVER: &str = "198.51.100.1";

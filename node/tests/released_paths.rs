@@ -15,9 +15,12 @@ macro_rules! exports {
 #[test]
 fn the_log_macro_needs_no_target() {
     for _ in 0..1_000 {
-        holdfast::throttled!(debug, "a line");
+        holdfast_telemetry::throttled!(debug, "a line");
     }
-    assert!(holdfast::logging::counters()[0].value > 0, "lines were suppressed");
+    assert!(
+        holdfast_telemetry::logging::counters()[0].value > 0,
+        "lines were suppressed"
+    );
 }
 
 exports! {

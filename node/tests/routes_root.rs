@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use holdfast::io::netlink::{Found, Netlink};
+use holdfast_io::netlink::{Found, Netlink};
 use nix::sched::{CloneFlags, unshare};
 
 /// The local address that LACs connect to. [`OTHER`] is a local address that they do not use.

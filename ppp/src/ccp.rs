@@ -8,7 +8,7 @@
 //!
 //! Both directions must be encrypted, so CCP fails if either direction cannot be agreed.
 
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::{ccp_option, mppe_bit};
 use crate::negotiator::{Answer, OptionHandling};
 use crate::packet::ConfigOption;

@@ -6,7 +6,7 @@
 
 use std::net::Ipv4Addr;
 
-use crate::cause::{Cause, Direction};
+use crate::disconnect_cause::{Cause, Direction};
 use crate::iana::ipcp_option;
 use crate::ncp::Ncp;
 use crate::negotiator::{Answer, OptionHandling};

@@ -12,7 +12,7 @@
 
 use sha1::{Digest, Sha1};
 
-use crate::cause::{Cause, Direction};
+use crate::disconnect_cause::{Cause, Direction};
 use crate::iana::ipv6cp_option::INTERFACE_IDENTIFIER;
 use crate::ncp::Ncp;
 use crate::negotiator::{Answer, OptionHandling};

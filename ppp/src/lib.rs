@@ -28,9 +28,9 @@
 
 pub mod auth;
 mod automaton;
-mod cause;
 mod ccp;
 mod client;
+mod disconnect_cause;
 pub mod frame;
 pub mod iana;
 mod ipcp;
@@ -46,8 +46,8 @@ mod random;
 mod secret;
 
 pub use auth::{AuthMethod, AuthRequest, Credential, Login, Verdict};
-pub use cause::{Cause, Direction};
 pub use client::{Client, ClientEvent, ClientFailure};
+pub use disconnect_cause::{Cause, Direction};
 pub use ipcp::IpcpConfig;
 pub use ipv6cp::{InterfaceId, Ipv6cpConfig};
 pub use link::{Calling, Counter, Handed, Link, LinkConfig, OpenLink, OpenNcp, Output, Transition};

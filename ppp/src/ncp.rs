@@ -3,7 +3,7 @@
 //! They share one [`Negotiator`](crate::negotiator::Negotiator) implementation and differ only in their
 //! options. To add a protocol, add a variant to each enum in this file.
 
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::protocol;
 use crate::ipcp::{CallerIpcp, IpcpConfig, IpcpOptions};
 use crate::ipv6cp::{Ipv6cpConfig, Ipv6cpOptions};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::automaton::{Action, Event, State, transition};
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::code;
 use crate::link::LinkConfig;
 use crate::packet::{ConfigOption, HEADER, Packet, encode_options, parse_options};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * The traffic generator and the receiver of `bench --isp-mix` (testbed/src/bench/path/mix).
+ * The traffic generator and the receiver of `bench --isp-mix` (testbed/src/bench/forwarding/mix).
  *
  * A few frames circle through a veth pair of their own. When a packet is due, `send` fills the frame in, and the
  * kernel sends a copy. The server thus gets XDP frames, as from a NIC. `receive` counts at the far interfaces what

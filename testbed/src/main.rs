@@ -2,7 +2,7 @@
 
 mod cli;
 #[cfg(test)]
-mod manual;
+mod manual_checks;
 #[cfg(test)]
 mod wording;
 

@@ -11,7 +11,7 @@ use clap::CommandFactory;
 use holdfast_testbed::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
 
 use crate::cli::Cli;
-use crate::manual::{pages, workspace};
+use crate::manual_checks::{pages, workspace};
 
 /// Non-standard words and phrases, and what to write instead.
 const NON_STANDARD: &[(&[&str], &str)] = &[

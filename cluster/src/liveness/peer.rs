@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
+use super::adaptive_timeout::RoundTrip;
 use super::health::Health;
-use super::tuning::RoundTrip;
 use crate::datagrams::Standing;
 use crate::limits::START_GRACE_MS;
 use crate::timers::Timers;

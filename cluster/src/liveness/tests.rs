@@ -1,9 +1,9 @@
 //! Tests of a single failure detector: its probes, its lease, and which members it declares down.
 
-mod aside;
+mod full_disk;
 mod isolation;
+mod lost_routes;
 mod sick;
-mod wayless;
 
 use std::time::Duration;
 

@@ -13,13 +13,13 @@ use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::disk::{Disk, DiskFile, SystemDisk};
+use super::entry_index::{Collect, Place, Places};
 use super::error::LogError;
 use super::frame::{self, FRAME_HEADER_OCTETS, Kind};
-use super::places::{Collect, Place, Places};
 use super::recovery::{self, Found};
 use super::segment::{HEADER_OCTETS, Segment};
 use super::snapshot_file::{self, SnapshotFile};
-use super::spares::Spares;
+use super::spare_segments::Spares;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::limits::{RECORD_OCTETS_MAX, SEGMENT_OCTETS, SNAPSHOT_LOG_OCTETS_MIN, SPARE_SEGMENTS};
 use crate::log_records::SegmentStart;

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 
+use super::entry_index::Collect;
 use super::error::LogError;
-use super::places::Collect;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::table::{RestoreError, TableImage};
 

@@ -11,12 +11,12 @@ use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::disk_log::{DiskLogOptions, Sealed};
+use super::entry_index::{Place, Places};
 use super::error::LogError;
 use super::frame::{Frame, Kind};
-use super::places::{Place, Places};
 use super::segment::{self, Scan, Segment};
 use super::snapshot_file::{self, SnapshotFile};
-use super::spares::Spares;
+use super::spare_segments::Spares;
 use super::{Cut, Recovery, SnapshotMeta};
 use crate::log_records::SegmentStart;
 

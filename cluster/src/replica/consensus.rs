@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 
 use super::ReplicaError;
-use super::lineage::Lineage;
+use super::cluster_generation::Lineage;
 use super::members::{MemberChange, Members, MembersError, Progress, TransferError};
 use crate::ids::NodeId;
 use crate::log::LogStore;

@@ -3,30 +3,30 @@
 //! No log entry lists the cluster's initial members. A node that joins later starts without any members. It
 //! gets them from a snapshot, or from the first membership change, which carries the previous membership.
 
-mod exchange;
 mod logging;
+mod membership_change;
 mod sending;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{Config, INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
 
-use holdfast_planted_bugs::{Bug, is_planted};
-
+use super::cluster_generation::{Lineage, is_fresh};
 use super::consensus::{Committed, Consensus, Leadership, Transport};
-use super::lineage::{Lineage, is_fresh};
 use super::members::{self, MemberChange, Members, MembersError, Progress, TransferError};
-use super::store::Store;
-use super::transfer::{Incoming, Outgoing};
+use super::raft_storage::Store;
+use super::snapshot_transfer::{Incoming, Outgoing};
 use super::{ReplicaConfig, ReplicaError};
 use crate::ids::NodeId;
 use crate::limits::COMMAND_VERSION;
 use crate::log::{LogError, LogStore, SnapshotMeta};
-use crate::peer::{Envelope, envelope::Kind};
+use crate::peer::Envelope;
+use crate::peer::envelope::Kind;
 use crate::table::{RestoreError, Table, TableImage};
 
 /// The election timeout of the voter with the lowest ID, in ticks of 10 ms. Each further voter waits

@@ -6,7 +6,7 @@
 //! two survivors may differ. Other survivors must join as new members.
 //!
 //! The result is one snapshot after the last entry, with a higher term and a higher generation
-//! ([`super::lineage`]). A single rename makes it replace the log, so a crash leaves either the old cluster
+//! ([`super::cluster_generation`]). A single rename makes it replace the log, so a crash leaves either the old cluster
 //! or the new one.
 
 use std::collections::BTreeSet;

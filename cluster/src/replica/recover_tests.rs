@@ -149,7 +149,7 @@ fn during_an_exchange_of_members_both_groups_have_to_agree() {
 
 #[test]
 fn messages_of_another_generation_are_dropped() {
-    use super::test_net::messages_dropped_by;
+    use super::test_cluster::messages_dropped_by;
     let of = |generation, fresh| Lineage { generation, fresh };
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(0, false)), 0);
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(7, false)), 1);

@@ -7,7 +7,7 @@ use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
-use super::verdict::{Effect, Refusal, Verdict};
+use super::apply_result::{Effect, Refusal, Verdict};
 use super::{PeerKey, Table, Tunnel};
 use crate::commands::extended_command::Kind;
 use crate::commands::{
@@ -394,7 +394,7 @@ fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
         ));
     }
     check_row_size(row)?;
-    super::sequence::check(row)
+    super::sequence_numbers::check(row)
 }
 
 /// Checks the size of the row without its queued messages, which have their own limits.

@@ -11,7 +11,7 @@
 
 use holdfast_protocol::Group;
 
-use super::verdict::{Effect, Refusal};
+use super::apply_result::{Effect, Refusal};
 use super::{Ownership, Shares, Table, rendezvous};
 use crate::commands::{Assign, Move, Take};
 use crate::ids::NodeId;

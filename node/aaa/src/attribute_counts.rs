@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::radius::findings::{Finding, Outcome};
-use crate::api::AttributeCount;
-use crate::attributes::AttributeName;
-use crate::config::AttributeSettings;
-use crate::metrics::CounterRow;
+use holdfast_config::AttributeSettings;
+use holdfast_config::radius_attributes::AttributeName;
+use holdfast_management::api::AttributeCount;
+use holdfast_telemetry::metrics::CounterRow;
+
+use super::radius::attribute_results::{Finding, Outcome};
 
 /// Maximum attributes that are counted by name. The server controls the names, so all further attributes
 /// share the row [`OTHERS`].

@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-use crate::attributes::{Direction, Family};
-use crate::config::FilterConfig;
-use crate::dataplane::filter::{Answer, Counts, Filter, FilterSet, Rule};
-use crate::metrics::CounterRow;
+use holdfast_config::FilterConfig;
+use holdfast_config::radius_attributes::{Direction, Family};
+use holdfast_dataplane::filter::{Answer, Counts, Filter, FilterSet, Rule};
+use holdfast_telemetry::metrics::CounterRow;
 
 /// The filter name used for rules that a RADIUS server sends inline.
 const BROUGHT: &str = "nas-filter-rule";

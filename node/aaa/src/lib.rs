@@ -13,32 +13,25 @@
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod accounting;
+pub mod address_conflict;
 mod attribute_counts;
-mod bins;
 pub mod coa;
-pub mod conflict;
 pub mod filters;
-pub mod local;
-pub mod login;
+mod free_list;
+mod hold_down;
+pub mod local_users;
+pub mod login_defaults;
 pub mod policy;
 pub mod pool;
-pub mod pool_slices;
 pub mod prefixes;
 pub mod radius;
-mod resting;
-pub mod unknown_names;
+pub mod unknown_policies;
 
+pub use address_conflict::Claim;
 pub use attribute_counts::AttributeCounts;
-pub use conflict::Claim;
 pub use filters::Filters;
-pub use local::{LocalUsers, Rejection};
+pub use local_users::{LocalUsers, Rejection};
 pub use policy::Policies;
 pub use pool::{PickError, Pools, Seat};
 pub use prefixes::Prefixes;
-pub use unknown_names::UnknownNames;
-
-use holdfast_common::{api, metrics, names};
-use holdfast_config as config;
-use holdfast_config::attributes;
-use holdfast_dataplane as dataplane;
-use holdfast_lns as lns;
+pub use unknown_policies::UnknownNames;

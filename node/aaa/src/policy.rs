@@ -3,11 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use holdfast_config::radius_attributes::Direction;
+use holdfast_config::{Config, FilterConfig, PolicyConfig};
+use holdfast_lns::session_change::Change;
+use holdfast_lns::subscriber_profile::{Profile, Service};
+
 use super::filters::Scope;
-use crate::attributes::Direction;
-use crate::config::{Config, FilterConfig, PolicyConfig};
-use crate::lns::change::Change;
-use crate::lns::profile::{Profile, Service};
 
 /// The configured policies and filter names.
 #[derive(Debug, Default)]

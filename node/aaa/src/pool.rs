@@ -2,9 +2,9 @@
 //!
 //! An allocation is tentative until the session table accepts it, because `apply` enforces that addresses are
 //! unique in the cluster. This module only makes rejections rare. It prefers the user's last address, then an
-//! address from the slices of the session's tunnel group ([`crate::pool_slices`]), then any other. Within
+//! address from the slices of the session's tunnel group ([`holdfast_config::pool_slices`]), then any other. Within
 //! each of these it prefers an address that was never used, then the one released longest ago (see
-//! `free_addresses` and [`super::bins`]), and takes an address that ends in .0 or .255 last. Members
+//! `free_addresses` and [`super::free_list`]), and takes an address that ends in .0 or .255 last. Members
 //! therefore seldom pick the same address, and each owner announces whole slices.
 //!
 //! A released address is in hold-down for 30 s before another user gets it, because packets for the previous
@@ -28,19 +28,18 @@ use std::time::Duration;
 
 use compact_str::CompactString;
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
-use holdfast_protocol::Group;
-use holdfast_protocol::SessionIds;
+use holdfast_config::{PoolConfig, UserConfig, is_host, odd_end};
+use holdfast_management::api::PoolStatus;
+use holdfast_protocol::{Group, SessionIds};
 use ipnet::Ipv4Net;
 
-use self::stock::Stock;
-use super::bins::Rest;
-use super::conflict::{Claim, Displaced, Rival, SameUser};
-use super::resting::{Last, Resting};
-use crate::api::PoolStatus;
-use crate::config::{PoolConfig, UserConfig, is_host, odd_end};
+use self::free_addresses::Stock;
+use super::address_conflict::{Claim, Displaced, Rival, SameUser};
+use super::free_list::Rest;
+use super::hold_down::{Last, Resting};
 
-mod seed;
-mod stock;
+mod free_addresses;
+mod restore;
 
 /// Time before a released address may be assigned to another user. It is slightly longer than the table's 30
 /// s, because table time advances in steps.

@@ -9,24 +9,24 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use compact_str::CompactString;
+use holdfast_config::{LINK_LENGTH, PoolConfig, UserConfig};
+use holdfast_dataplane::split_map::SplitMap;
+use holdfast_management::api::PrefixPoolStatus;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
-use self::stock::Stock;
-use super::bins::Rest;
-use super::conflict::{Claim, Displaced, Rival, SameUser};
+use self::free_prefixes::Stock;
+use super::address_conflict::{Claim, Displaced, Rival, SameUser};
+use super::free_list::Rest;
+use super::hold_down::Resting;
 use super::pool::{RESERVATION_LIFE, REST, Seat};
-use super::resting::Resting;
-use crate::api::PrefixPoolStatus;
-use crate::config::{LINK_LENGTH, PoolConfig, UserConfig};
-use crate::dataplane::split_map::SplitMap;
 
-mod neighbours;
-mod seed;
-mod stock;
+mod free_prefixes;
+mod overlap;
+mod restore;
 
-pub use seed::of_row;
+pub use restore::of_row;
 
 /// The purpose of an IPv6 prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

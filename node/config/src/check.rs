@@ -10,13 +10,13 @@ use std::os::unix::ffi::OsStrExt;
 use holdfast_cluster::NodeId;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::prefixes;
-use super::read::Reader;
+use super::load::read::Reader;
+use super::sections::{cluster, coa, filter, forward, ipsec, ipv6_prefixes, policy, radius, site};
+use super::values::{addresses, pem};
 use super::{ClusterConfig, Config, PoolConfig, TunMode};
-use super::{addresses, cluster, coa, filter, forward, ipsec, pem, policy, radius, site};
-use crate::networks::{NetIndex, Own};
+use crate::values::networks::{NetIndex, Own};
 
-mod shadowed;
+mod shadowed_lacs;
 
 /// The maximum length of a Unix socket path in bytes: `sun_path` without its terminating NUL.
 const SOCKET_PATH: usize = 107;
@@ -64,7 +64,7 @@ pub fn check(config: &Config, reader: &Reader) {
         config.pseudowires.iter().map(|wire| wire.name.as_str()),
         reader,
     );
-    super::pseudowire::check(config, reader);
+    super::sections::pseudowire::check(config, reader);
     cluster::check(config, reader);
     forward::check(config, reader);
     site::check(config, &Own::of(config), reader);
@@ -73,23 +73,23 @@ pub fn check(config: &Config, reader: &Reader) {
     if let Some(http) = &config.http {
         once_each("http.listen", &http.listen, reader);
     }
-    super::web::check(config, reader);
+    super::sections::web::check(config, reader);
     pools(config, reader);
-    super::login::check(config, reader);
+    super::sections::login::check(config, reader);
     addresses::check_pools(config, reader);
     addresses::check_blocks(config, reader);
-    prefixes::check(config, reader);
-    shadowed::check(&config.lacs, reader);
+    ipv6_prefixes::check(config, reader);
+    shadowed_lacs::check(&config.lacs, reader);
     anycast(config, reader);
     ipsec::check(config, reader);
-    super::mppe::check(config, reader);
+    super::sections::mppe::check(config, reader);
     policy::check(config, reader);
     unique(
         "aggregate",
         config.aggregates.iter().map(|aggregate| aggregate.name.as_str()),
         reader,
     );
-    super::aggregate::check(config, reader);
+    super::sections::aggregate::check(config, reader);
     filter::check(config, reader);
     users(config, reader);
 }

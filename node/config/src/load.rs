@@ -1,5 +1,10 @@
 //! Loads a [`Config`] from a file and the environment, or returns all errors at once.
 
+pub(super) mod file_encoding;
+pub(super) mod line_numbers;
+pub(super) mod read;
+pub(super) mod secret_file;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -7,13 +12,13 @@ use std::path::Path;
 use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
 
 use super::check::{self, JudgeFiles};
-use super::lines::Lines;
-use super::mistake::{LoadError, Location, Mistake};
+use super::error::{LoadError, Location, Mistake};
 use super::model::Config;
-use super::read::{Reader, Section};
-use super::secret_file::SecretFiles;
 use super::sections::{self, is_list, single_names};
-use super::{sense, text, upgrade};
+use super::{upgrade, warnings};
+use line_numbers::Lines;
+use read::{Reader, Section};
+use secret_file::SecretFiles;
 
 /// The prefix of environment variables that set a key. It is followed by `SECTION__KEY`.
 const PREFIX: &str = "HOLDFAST_";
@@ -44,7 +49,7 @@ impl Config {
                 .into_iter()
                 .for_each(|judge| check::files(config, reader, judge));
             if !reader.has_mistakes() {
-                sense::check(config, reader);
+                warnings::check(config, reader);
                 for (key, text) in missing(config) {
                     reader.mistake(&key, text);
                 }
@@ -86,7 +91,7 @@ impl Config {
     pub fn parse_to_check(file: &Path, text: &str) -> Result<Self, LoadError> {
         Self::read(file, text, [], SecretFiles::Unread, |config, reader| {
             if !reader.has_mistakes() {
-                sense::check(config, reader);
+                warnings::check(config, reader);
             }
         })
     }
@@ -142,7 +147,7 @@ fn secrets_beside(file: &Path) -> SecretFiles {
 }
 
 fn text_of(file: &Path) -> Result<String, LoadError> {
-    let octets = text::read_at_most(file, FILE_MIB_MAX << 20).map_err(|source| match source.kind() {
+    let octets = file_encoding::read_at_most(file, FILE_MIB_MAX << 20).map_err(|source| match source.kind() {
         io::ErrorKind::FileTooLarge => {
             let text = format!(
                 "is larger than {FILE_MIB_MAX} MiB, the limit for a configuration file: check that this is the right file, or move the \
@@ -155,7 +160,7 @@ fn text_of(file: &Path) -> Result<String, LoadError> {
             source,
         },
     })?;
-    text::decode(octets).map_err(|error| of_file(file, error.line, error.text))
+    file_encoding::decode(octets).map_err(|error| of_file(file, error.line, error.text))
 }
 
 /// Returns this process's environment. Invalid UTF-8 is replaced, so that validation reports it.

@@ -1,8 +1,36 @@
 //! Lists the sections of the file, and reads all of them into a [`Config`].
 
-use crate::coa::Client;
+pub mod accounting;
+pub(super) mod aggregate;
+pub(super) mod anycast;
+pub(super) mod attribute_settings;
+pub(super) mod cluster;
+pub mod coa;
+pub(super) mod filter;
+pub(super) mod forward;
+pub(super) mod history;
+pub mod http;
+pub(super) mod ipsec;
+pub(super) mod ipv6_prefixes;
+pub(super) mod l2tp;
+pub(super) mod login;
+pub(super) mod mppe;
+pub(super) mod node;
+pub(super) mod policy;
+pub(super) mod pool;
+pub(super) mod ppp;
+pub(super) mod protect;
+pub(super) mod pseudowire;
+pub(super) mod quality;
+pub(super) mod radius;
+pub(super) mod site;
+pub(super) mod user;
+pub(super) mod v3;
+pub mod web;
+
 use crate::keys::{Declared, KeyInfo};
-use crate::read::Section;
+use crate::load::read::Section;
+use crate::sections::coa::Client;
 use crate::{
     AaaConfig, AccountConfig, AccountingConfig, AnycastConfig, ApiConfig, ClusterConfig, CoaConfig, Config,
     FilterConfig, ForwardConfig, HistoryConfig, HttpConfig, IpsecConfig, L2tpConfig, LacConfig, LogConfig,
@@ -10,20 +38,16 @@ use crate::{
     PseudowireConfig, QualityConfig, RadiusConfig, RateAttribute, RealmConfig, SiteConfig, TunConfig,
     UserConfig, WebConfig,
 };
-use crate::{
-    accounting, attribute_settings, cluster, coa, filter, forward, l2tp, login, node, policy, pool, ppp,
-    protect, pseudowire, quality, radius, site, user, web,
-};
 
 /// A section and its keys.
-pub struct SectionInfo {
+pub(crate) struct SectionInfo {
     pub name: &'static str,
     /// Whether the section can be repeated. The environment cannot set the keys of such a section.
     pub is_list: bool,
     pub keys: fn() -> Vec<&'static KeyInfo>,
 }
 
-pub const SECTIONS: &[SectionInfo] = &[
+pub(crate) const SECTIONS: &[SectionInfo] = &[
     single::<NodeConfig>("node"),
     single::<TunConfig>("tun"),
     single::<LogConfig>("log"),
@@ -70,20 +94,20 @@ impl SectionInfo {
 }
 
 /// Whether a section of this name exists and can be repeated.
-pub fn is_list(name: &str) -> bool {
+pub(crate) fn is_list(name: &str) -> bool {
     SECTIONS
         .iter()
         .any(|section| section.is_list && section.name == name)
 }
 
 /// The names of the sections that cannot be repeated.
-pub fn single_names() -> Vec<&'static str> {
+pub(crate) fn single_names() -> Vec<&'static str> {
     let single = SECTIONS.iter().filter(|section| !section.is_list);
     single.map(|section| section.name).collect()
 }
 
 /// Reads all sections. The reader collects the errors.
-pub fn read(mut root: Section<'_>) -> Config {
+pub(crate) fn read(mut root: Section<'_>) -> Config {
     let servers = root.sections("radius").into_iter().enumerate();
     let servers: Vec<_> = servers
         .map(|(position, s)| s.read_with(|server, s| radius::server_rules(server, s, position)))
@@ -115,7 +139,7 @@ pub fn read(mut root: Section<'_>) -> Config {
         sites: root.each("site", site::site_rules),
         pseudowires: root.each("pseudowire", pseudowire::pseudowire_rules),
         policies: root.each("policy", policy::policy_rules),
-        aggregates: root.each("aggregate", super::aggregate::aggregate_rules),
+        aggregates: root.each("aggregate", aggregate::aggregate_rules),
         filters: root.each("filter", filter::filter_rules),
         users: root.each("user", user::user_rules),
         anycast: root.optional_section("anycast"),

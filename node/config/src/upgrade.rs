@@ -6,10 +6,10 @@ use std::time::Duration;
 use config::{Map, Value, ValueKind};
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 
-use super::duration;
-use super::lines::join;
-use super::read::{Raw, Reader, Scalar};
+use super::load::line_numbers::join;
+use super::load::read::{Raw, Reader, Scalar};
 use super::sections::SECTIONS;
+use super::values::duration;
 
 const DAY_S: u64 = 86_400;
 const DELAY_MAX: Duration = Duration::from_secs(365 * DAY_S);

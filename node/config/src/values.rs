@@ -2,6 +2,14 @@
 //!
 //! Each error says what the value must be. No error contains a secret.
 
+pub(super) mod addresses;
+pub mod duration;
+pub(super) mod member_address;
+pub mod networks;
+pub mod pattern;
+pub mod pem;
+pub mod secret;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -9,11 +17,11 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tracing_subscriber::filter::Targets;
 
 use super::keys::Kind;
-use super::read::{Raw, Scalar};
+use super::load::read::{Raw, Scalar};
 use super::{Pattern, Secret};
 
 /// An address with a port. Error messages suggest `STANDARD_PORT`, the port of the service that the key configures.
-pub struct WithPort<const STANDARD_PORT: u16>(pub SocketAddr);
+pub(crate) struct WithPort<const STANDARD_PORT: u16>(pub SocketAddr);
 
 impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
     const KIND: Kind = Kind::Address;
@@ -125,7 +133,7 @@ impl Scalar for IpNet {
 }
 
 /// The error for a `text` that is none of the `words`.
-pub fn not_a_choice(words: &[&str], text: &str) -> String {
+pub(crate) fn not_a_choice(words: &[&str], text: &str) -> String {
     let (last, others) = words.split_last().expect("there are several choices");
     format!(
         "must be \"{}\" or \"{last}\", not \"{text}\"",
@@ -175,7 +183,7 @@ impl Scalar for Pattern {
 
 /// A non-empty name of at most `N` bytes, without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Name<const N: usize>(pub String);
+pub(crate) struct Name<const N: usize>(pub String);
 
 impl<const N: usize> Scalar for Name<N> {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
@@ -189,7 +197,7 @@ impl<const N: usize> Scalar for Name<N> {
 
 /// The name of a network interface: 1 to 15 bytes, which is the kernel's limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InterfaceName(pub String);
+pub(crate) struct InterfaceName(pub String);
 
 impl Scalar for InterfaceName {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
@@ -206,7 +214,7 @@ impl Scalar for InterfaceName {
 
 /// A file mode in octal that grants access only to the owner and optionally the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SocketMode(pub u32);
+pub(crate) struct SocketMode(pub u32);
 
 impl Scalar for SocketMode {
     const KIND: Kind = Kind::Choice(&["0600", "0660"]);
@@ -235,7 +243,7 @@ const LOG_LEVELS: &[&str] = &[
 
 /// Directives for `tracing`'s filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogLevel(pub String);
+pub(crate) struct LogLevel(pub String);
 
 impl Scalar for LogLevel {
     const KIND: Kind = Kind::OpenChoice(LOG_LEVELS);

@@ -4,11 +4,3 @@
 
 pub mod actors;
 pub mod engine;
-
-use holdfast_aaa as aaa;
-use holdfast_common::{logging, metrics, names, support, throttled};
-use holdfast_config as config;
-use holdfast_datapath::io;
-use holdfast_dataplane as dataplane;
-use holdfast_lns as lns;
-use holdfast_runtime::{members, messages, peers, table};

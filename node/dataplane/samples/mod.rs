@@ -7,6 +7,6 @@
 pub mod entries;
 pub mod filters;
 pub mod gso;
-pub mod large;
+pub mod gso_packet;
 pub mod packets;
 pub mod random;

@@ -4,24 +4,25 @@
 //! instruction. Only some per-session drop counters have several writers. Readers on other threads sum over
 //! the shards; a sum may be a few packets behind but never decreases.
 
-mod fast;
 mod shard;
+mod xdp;
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
-use self::fast::{Counted, Fast};
-pub use self::fast::{FastSlot, FastSlots};
 pub use self::shard::{ShardCounters, ShardTotals};
+use self::xdp::{Counted, Fast};
+pub use self::xdp::{FastSlot, FastSlots};
 use super::drop_reason::DropReason;
 use super::ledger::{self, Account, CacheLine};
-use super::path::UNLIMITED;
+use super::path_mtu::UNLIMITED;
 use super::probe::{Meter, Plan};
 use super::rate::{Aggregates, Buckets, Direction};
 use super::sequence::SendSequence;

@@ -26,21 +26,20 @@ pub mod encapsulation;
 mod endpoints;
 pub mod entry;
 pub mod ethernet;
-pub mod fast;
 pub mod filter;
 pub mod fragment;
-pub mod gateway;
 pub mod header;
 pub mod icmp;
 pub mod ip;
 pub mod ipsec;
+pub mod ipv6_gateway;
 pub mod lcp_echo;
 pub mod ledger;
 mod link_scope;
 pub mod mppe;
 pub mod mss;
 pub mod offload;
-pub mod path;
+pub mod path_mtu;
 pub mod probe;
 pub mod protect;
 pub mod rate;
@@ -50,6 +49,7 @@ pub mod slab;
 pub mod split_map;
 pub mod table;
 pub mod uplink;
+pub mod xdp;
 
 // The samples are also compiled in other crates, so they refer to this crate by its external name.
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Router Solicitation from a link-local or unspecified address | to the control plane |
 //! | DHCPv6 to a server, from a link-local address | to the control plane |
-//! | Ping or Neighbour Solicitation for the gateway address | answered directly ([`gateway`]) |
+//! | Ping or Neighbour Solicitation for the gateway address | answered directly ([`ipv6_gateway`]) |
 //! | Router Advertisement, Redirect, DHCPv6 to a client | dropped, except on a site-to-site tunnel |
 //! | Anything else with a link-local, multicast or unspecified address | dropped: no other host is on the link |
 //!
@@ -15,8 +15,8 @@
 use std::net::Ipv6Addr;
 
 use super::drop_reason::DropReason;
-use super::gateway;
 use super::ip::{ICMPV6, View};
+use super::ipv6_gateway;
 
 const ROUTER_SOLICITATION: u8 = 133;
 const ROUTER_ADVERTISEMENT: u8 = 134;
@@ -60,7 +60,7 @@ pub fn judge(
     let stays = |address: Ipv6Addr| {
         address.is_unicast_link_local() || address.is_multicast() || address.is_unspecified()
     };
-    if stays(destination) && gateway::is_asked(view, source, destination, packet, own()) {
+    if stays(destination) && ipv6_gateway::is_asked(view, source, destination, packet, own()) {
         return Ok(Scope::Gateway);
     }
     if stays(source) || stays(destination) {

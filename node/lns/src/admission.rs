@@ -2,14 +2,19 @@
 //! flood of forged SCCRQs cannot force an fsync for each.
 //!
 //! This module does no I/O. The token buckets are refilled from the `now` argument, and the owner of a
-//! half-open tunnel reports when it begins and ends. Requests over a limit are queued ([`super::waiting`]) or
+//! half-open tunnel reports when it begins and ends. Requests over a limit are queued ([`sccrq_queue`]) or
 //! dropped. They get no reply, because replies could be used for a reflection attack.
+
+pub mod acceptor;
+pub mod login_throttle;
+pub mod sccrq_duplicates;
+pub mod sccrq_queue;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::waiting::{Waiter, Waiting};
+use sccrq_queue::{Waiter, Waiting};
 
 /// Number of tracked source addresses at which idle sources are evicted.
 pub const MAX_TRACKED_SOURCES: usize = 4096;

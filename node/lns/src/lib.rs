@@ -8,46 +8,29 @@
 
 use std::time::Duration;
 
-pub mod acceptor;
 pub mod access_line;
+pub mod address_reuse;
 pub mod admission;
-pub mod change;
+pub mod coa_replay;
+pub mod dialling;
 pub mod early_frames;
-pub mod ending;
-pub mod endpoint;
-pub mod endpoints;
 pub mod entropy;
-pub mod ethernet;
-pub mod expiry;
-pub mod granted;
 pub mod handover;
-pub mod inherited;
-pub mod ipsec;
 pub mod ipv6;
-pub mod kind;
 pub mod line_rate;
-pub mod mppe;
-pub mod names;
-pub mod netmask;
-pub mod onward;
-pub mod ordered;
-pub mod pace;
-pub mod passing;
-pub mod patience;
-pub mod profile;
 pub mod proposals;
 pub mod reason;
-pub mod redials;
-pub mod repeats;
 pub mod ride_through;
 pub mod rows;
 pub mod session;
+pub mod session_change;
+pub mod session_timeouts;
+pub mod subscriber_profile;
+pub mod switching;
 pub mod terminate_cause;
-pub mod timeouts;
 pub mod timers;
+pub mod token_bucket;
 pub mod tunnel;
-pub mod v3;
-pub mod waiting;
 
 /// The current time on each clock, passed with every input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

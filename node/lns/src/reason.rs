@@ -77,7 +77,7 @@ pub fn of_refused_tunnel(why: Why, text: impl AsRef<[u8]>) -> Reason {
 /// Builds the reason for a refused L2TPv3 call. `name` is `None` if the request could not be matched to a
 /// `[[pseudowire]]`.
 pub fn of_refused_pseudowire(name: Option<&str>, text: &[u8]) -> Reason {
-    let user = crate::ethernet::listed_as(name.unwrap_or("(unidentified)"));
+    let user = crate::rows::ethernet::listed_as(name.unwrap_or("(unidentified)"));
     of_user(of(Why::CallRefused, text), user.as_bytes())
 }
 

@@ -1,5 +1,15 @@
 //! Converts between session table rows and the types of the `protocol` and `ppp` crates.
 
+pub mod ethernet;
+pub mod expiry;
+pub mod grant_row;
+pub mod ipsec;
+pub mod mppe;
+pub mod netmask;
+pub mod session_kind;
+pub mod terminating;
+pub mod v3;
+
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -18,9 +28,9 @@ use holdfast_protocol::{
     CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
 };
 
-use super::kind::L2tpCall;
 use super::session::{Grant, SEQUENCE_BLOCK};
-use super::{Now, access_line, granted, mppe, terminate_cause, v3};
+use super::{Now, access_line, terminate_cause};
+use session_kind::L2tpCall;
 
 /// Builds the snapshot from which a tunnel's connection is restored.
 ///
@@ -271,8 +281,8 @@ pub fn ppp_row(
     );
     row.set_opened(Opened { table_ms, elapsed_ms });
     match (grant, before) {
-        (Some(grant), _) => granted::write(&mut row, grant),
-        (None, Some(before)) => granted::keep(&mut row, before),
+        (Some(grant), _) => grant_row::write(&mut row, grant),
+        (None, Some(before)) => grant_row::keep(&mut row, before),
         (None, None) => {}
     }
     row

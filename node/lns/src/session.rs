@@ -19,18 +19,19 @@ use holdfast_ppp::{
 use holdfast_protocol::SessionId;
 use holdfast_protocol::message::Proxy;
 
-use super::change::Change;
+use super::address_reuse::Inherited;
 use super::entropy::Entropy;
-use super::expiry::ExpiryChange;
-use super::inherited::Inherited;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Delegation, Services};
 use super::line_rate::LineRate;
-use super::mppe::{self, Complaints};
-use super::pace::Pace;
-use super::timeouts::Timeouts;
+use super::rows::expiry::ExpiryChange;
+use super::rows::mppe::{self, Complaints};
+use super::rows::terminating;
+use super::session_change::Change;
+use super::session_timeouts::Timeouts;
+use super::token_bucket::Pace;
 use super::tunnel::SessionRequest;
-use super::{Now, ending, rows};
+use super::{Now, rows};
 
 mod authorization;
 mod encryption;
@@ -154,7 +155,7 @@ impl Session {
     ) -> Self {
         let mut entropy = Entropy::new(seed);
         let id = row.id().expect("a row in the table has a session id");
-        let ending = ending::cause(&row);
+        let ending = terminating::cause(&row);
         let name = config.calling.as_ref().map(|calling| calling.peer.clone());
         let resumes = |ppp: &&PppRow| ppp.is_open() || ending.is_some();
         let link = match row.ppp.as_ref().filter(resumes) {
@@ -480,7 +481,7 @@ impl Session {
                     inherits = std::mem::take(&mut grant.inherits);
                 }
             }
-            Transition::Leave { ending } => ending::leave_open(&mut row, ending),
+            Transition::Leave { ending } => terminating::leave_open(&mut row, ending),
         }
         self.ask_for(Serial::Link(serial), row, replaces, inherits, expiry);
     }

@@ -85,7 +85,7 @@ async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
 
 /// A raw socket for IP protocol 115. It sends and receives like a connected UDP socket.
 fn connect_raw(lns: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = crate::io::socket::raw_socket(lns)
+    let socket = holdfast_io::socket::raw_socket(lns)
         .map_err(|error| io::Error::other(format!("IP protocol 115 needs root or CAP_NET_RAW: {error}")))?;
     socket.set_nonblocking(true)?;
     socket.connect(&SocketAddr::new(lns.ip(), 0).into())?;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use holdfast_dataplane::mppe::{Chain, Debt, HEADER, Receiver};
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::mppe::Keys;
-
-use crate::dataplane::mppe::{Chain, Debt, HEADER, Receiver};
 
 /// The keys of both directions.
 #[derive(Debug)]

@@ -11,9 +11,9 @@ use holdfast_protocol::avp::{DisconnectCause, ResultCode};
 use holdfast_protocol::iana::{call_result, disconnect, error_code, stop_result};
 use holdfast_protocol::v3::iana::call_result as v3;
 use holdfast_protocol::{CallEnd, CloseReason};
+use holdfast_telemetry::logging::Escaped;
 
 use super::{ECHOES, Step};
-use crate::logging::Escaped;
 
 /// The first error of a test call, and the step in which it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]

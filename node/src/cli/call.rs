@@ -9,17 +9,17 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_config::values::duration;
 use holdfast_ppp::{AuthMethod, Login};
 use holdfast_protocol::Secret;
 use holdfast_protocol::iana::UDP_PORT;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::names;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
 use super::{CliError, output, password};
 use crate::call::{self, Achievement, Done, ECHOES, Failure, MAX_TARGETS, Plan, Reason, Step};
-use crate::config::duration;
-use crate::logging::Escaped;
-use crate::names;
 
 /// The largest value of `--timeout`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);

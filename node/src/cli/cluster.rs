@@ -1,6 +1,13 @@
 //! The subcommands of `holdfast cluster`, and `cluster init`, which writes the certificates and configuration sections
 //! for the members of a new cluster.
 
+pub(super) mod certificate;
+pub(super) mod commands;
+pub(super) mod finalize;
+pub(super) mod promote;
+pub(super) mod recover;
+pub(super) mod restart_lock;
+
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::Write;
@@ -11,20 +18,20 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use holdfast_cluster::NodeId;
+use holdfast_config::{MemberAddress, PAIR_LIMITS, STANDARD_PEER_PORT, is_cluster_id};
+use holdfast_management::api::{ClusterOrder, Request};
+use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
+use holdfast_runtime::peers::credentials;
+use holdfast_runtime::peers::revocation::Fingerprint;
 use rand::RngExt;
 use time::OffsetDateTime;
 
-use super::certificate::{self, CertificateArgs};
 use super::kubernetes::{self, LostArgs, SecretsArgs};
-use super::list::Format;
-use super::promote::{self, PromoteArgs};
-use super::recover::{self, RecoverArgs};
-use super::{CliError, NodeArgs, cluster_orders, in_turn, output};
-use crate::api::{ClusterOrder, Request};
-use crate::config::{MemberAddress, PAIR_LIMITS, STANDARD_PEER_PORT, is_cluster_id};
-use crate::peers::credentials;
-use crate::peers::issue::{Authority, Validity};
-use crate::peers::revoked::Fingerprint;
+use super::output::list::Format;
+use super::{CliError, NodeArgs, output};
+use certificate::CertificateArgs;
+use promote::PromoteArgs;
+use recover::RecoverArgs;
 
 /// The subcommands of `holdfast cluster`.
 #[derive(Debug, Subcommand)]
@@ -78,7 +85,7 @@ pub enum ClusterCommand {
     /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
     Turn {
         #[command(flatten)]
-        patience: in_turn::Patience,
+        patience: restart_lock::Patience,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -153,7 +160,7 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
         certificate: certificate.to_string(),
         node,
     };
-    cluster_orders::request(&asked.node, request, asked.json)
+    commands::request(&asked.node, request, asked.json)
 }
 
 /// Runs a subcommand of `holdfast cluster`.
@@ -165,17 +172,17 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Lost(args) => return kubernetes::lost(&args),
         ClusterCommand::Promote(args) => return promote::promote(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
-        ClusterCommand::Turn { patience, node } => return in_turn::wait(&node, patience),
-        ClusterCommand::Finalize(asked) => return super::finalize::finalize(&asked.node, asked.json),
+        ClusterCommand::Turn { patience, node } => return restart_lock::wait(&node, patience),
+        ClusterCommand::Finalize(asked) => return finalize::finalize(&asked.node, asked.json),
         ClusterCommand::Revoke(args) => return revoke(args),
-        ClusterCommand::Status { node, format } => return cluster_orders::status(&node, format),
+        ClusterCommand::Status { node, format } => return commands::status(&node, format),
         ClusterCommand::Drain(OfNode { id, asked }) => (ClusterOrder::Drain { node: id }, asked),
         ClusterCommand::Undrain(OfNode { id, asked }) => (ClusterOrder::Undrain { node: id }, asked),
         ClusterCommand::Add(OfNode { id, asked }) => (ClusterOrder::Add { node: id }, asked),
         ClusterCommand::Remove(OfNode { id, asked }) => (ClusterOrder::Remove { node: id }, asked),
         ClusterCommand::Rebalance(asked) => (ClusterOrder::Rebalance, asked),
     };
-    cluster_orders::order(&asked.node, order, asked.json)
+    commands::order(&asked.node, order, asked.json)
 }
 
 /// The arguments of `holdfast cluster init`.

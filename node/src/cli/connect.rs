@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_config::{STANDARD_SOCKET, dev};
+use holdfast_management::api::Client;
+
 use super::{CliError, NodeArgs};
-use crate::api::Client;
-use crate::config::{STANDARD_SOCKET, dev};
 
 /// Connects to the node that the arguments name.
 pub fn connect(args: &NodeArgs) -> Result<Client, CliError> {

@@ -1,12 +1,13 @@
 //! `holdfast disconnect --lac` and `--user`.
 
+use holdfast_management::api::{ApiError, ClientError, ErrorCode};
+use holdfast_service::disconnect::{self, Progress, Rate, Selection};
+use holdfast_service::human;
+use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{CliError, NodeArgs, connect, human, output};
-use crate::api::{ApiError, ClientError, ErrorCode};
-use crate::names;
-use crate::service::disconnect::{self, Progress, Rate, Selection};
+use super::{CliError, NodeArgs, connect, output};
 
 /// Ends all sessions of a user.
 pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {

@@ -1,11 +1,11 @@
-//! `holdfast keeper`: runs or controls the keeper process; see [`crate::keeper`].
+//! `holdfast keeper`: runs or controls the keeper process; see [`holdfast_runtime::keeper`].
 
 use std::io;
 
 use clap::Args;
+use holdfast_runtime::keeper::process;
 
 use super::{CliError, output};
-use crate::keeper::process;
 
 /// The arguments of `holdfast keeper`.
 #[derive(Debug, Args)]

@@ -1,12 +1,14 @@
 //! `holdfast lacs` and `holdfast lac`: the loss, latency and throughput of LACs.
 
-use super::graph::{self, Period};
-use super::list::{Format, List};
+use holdfast_management::api::{LacInfo, Reply, Request, Subject};
+use holdfast_service::human;
+
+use super::output::graph::{self, Period};
+use super::output::list::{Format, List};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
 use super::output::{self, Output};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, human, query};
-use crate::api::{LacInfo, Reply, Request, Subject};
+use super::{CliError, NodeArgs, query};
 
 /// Lists the connected LACs.
 pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {

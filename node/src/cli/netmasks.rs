@@ -1,11 +1,11 @@
 //! `holdfast clear-shared-network`, and the shared networks in `holdfast status`.
 
+use holdfast_management::api::{Reply, Request};
 use ipnet::Ipv4Net;
 
 use super::output::{self, Output};
 use super::query::{ask, unexpected};
 use super::{CliError, NodeArgs};
-use crate::api::{Reply, Request};
 
 /// The maximum number of networks that `holdfast status` prints without `--json`.
 const SHOWN_MAX: usize = 32;

@@ -1,13 +1,17 @@
 //! Writes to standard output, which may be closed at any time: `holdfast sessions | head` exits without an
 //! error.
 
+pub(super) mod graph;
+pub(super) mod list;
+pub(super) mod text_table;
+
 use std::fmt::Display;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
+use holdfast_telemetry::names;
 use serde::Serialize;
 
 use super::CliError;
-use crate::names;
 
 /// Buffered lines to standard output.
 pub struct Output(BufWriter<StdoutLock<'static>>);
@@ -36,7 +40,7 @@ impl Output {
 
 /// Prints a line to standard error, and ignores write errors.
 pub fn complain(text: impl Display) {
-    crate::logging::stderr::line(text);
+    holdfast_telemetry::logging::stderr::line(text);
 }
 
 /// Prints `text` and a newline to standard output.

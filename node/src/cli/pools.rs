@@ -1,12 +1,12 @@
 //! `holdfast pools`: lists the utilisation of the address and prefix pools.
 
+use holdfast_management::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 use serde::{Deserialize, Serialize};
 
-use super::list::{Format, List};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
+use super::output::list::{Format, List};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, query};
-use crate::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 
 /// The utilisation of one pool for one kind of address or prefix.
 #[derive(Debug, Serialize, Deserialize)]

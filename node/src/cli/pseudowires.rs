@@ -1,10 +1,12 @@
 //! `holdfast pseudowires`: lists the Ethernet pseudowires and their state.
 
-use super::list::{Format, List};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, human, query};
-use crate::api::{EthernetInfo, Reply, Request};
+use holdfast_management::api::{EthernetInfo, Reply, Request};
+use holdfast_service::human;
+
+use super::output::list::{Format, List};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
+use super::{CliError, NodeArgs, query};
 
 /// Lists the Ethernet pseudowires.
 pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {

@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
+use holdfast_management::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
+use holdfast_service::human;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::list::{Format, List};
+use super::output::list::{Format, List};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
 use super::output::{self, Output};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, connect, human};
-use crate::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
+use super::{CliError, NodeArgs, connect};
 
 /// How long `shutdown` waits for the process to exit. Disconnecting 100,000 sessions cleanly takes a while.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(120);

@@ -8,28 +8,30 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
 use clap::{Args, Subcommand, ValueEnum};
+use holdfast_aaa::radius::Packet;
+use holdfast_aaa::radius::client::{Ask, Purpose, Settings};
+use holdfast_aaa::radius::dry_run::{self, Granted, Report, Verdict};
+use holdfast_aaa::radius::reply::Asked;
+use holdfast_aaa::radius::request::{Content, NasIdentity, SessionFacts};
+use holdfast_aaa::radius::service::Context;
+use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_cluster::records::SessionRow;
-use holdfast_common::dates::{self, WallTime};
+use holdfast_config::{Config, LocalUse, STANDARD_FILE};
+use holdfast_io::clock;
 use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
+use holdfast_runtime::radius_sockets::{Answer, Radius};
+use holdfast_service::human;
+use holdfast_telemetry::dates::{self, WallTime};
+use holdfast_telemetry::names;
 use md5::{Digest, Md5};
 
+use super::output::text_table::Align::Left;
+use super::output::text_table::TextTable;
 use super::output::{self, Output};
-use super::table::{Align::Left, TextTable};
-use super::{CliError, human, password};
-use crate::aaa::radius::Packet;
-use crate::aaa::radius::client::{Ask, Purpose, Settings};
-use crate::aaa::radius::dry_run::{self, Granted, Report, Verdict};
-use crate::aaa::radius::reply::Asked;
-use crate::aaa::radius::request::{Content, NasIdentity, SessionFacts};
-use crate::aaa::radius::service::Context;
-use crate::aaa::{LocalUsers, Policies};
-use crate::config::{Config, LocalUse, STANDARD_FILE};
-use crate::io::clock;
-use crate::io::radius::{Answer, Radius};
-use crate::names;
+use super::{CliError, password};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
 /// The identifier of the simulated CHAP exchange.
@@ -287,7 +289,7 @@ fn settings(session: &Granted) -> Vec<(&'static str, String)> {
     let rate = |bits| match bits {
         _ if !session.switched_to.is_empty() => String::new(),
         0 => "unlimited".to_owned(),
-        bits => super::human::bit_rate(bits),
+        bits => holdfast_service::human::bit_rate(bits),
     };
     let timeout = |seconds: u32| {
         if seconds == 0 {

@@ -4,19 +4,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use holdfast_config::{AccountConfig, Config, Dev, DevOptions, LoadError, Role, Secret, WebConfig};
+use holdfast_io::anycast::Leash;
+use holdfast_io::anycast::parent_process::{self, ParentError};
+use holdfast_io::process::host;
+use holdfast_operator::recovery::promotion;
+use holdfast_runtime::peers::credentials;
+use holdfast_telemetry::logging;
 use nix::sys::resource::{Resource, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-use super::{CliError, RunArgs, check, connect, init, output};
-use crate::anycast::Leash;
-use crate::anycast::parent::{self, ParentError};
-use crate::config::{self, AccountConfig, Config, Dev, DevOptions, LoadError, Role, Secret, WebConfig};
-use crate::io::host;
-use crate::logging;
-use crate::peers::credentials;
-use crate::recovery::promotion;
+use super::setup::{check, init};
+use super::{CliError, RunArgs, connect, output};
 use crate::server::{self, ConfigSource};
-use crate::web;
 
 /// The standard L2TP port (RFC 2661 §8.1).
 const PORT: u16 = 1701;
@@ -76,7 +76,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
         }
     };
     if config.anycast.is_some() && leash.is_none() {
-        return parent::run().map_err(failure);
+        return parent_process::run().map_err(failure);
     }
     let log = logging::init(&config.log.level, config.log.format)
         .map_err(|error| CliError::Failure(error.to_string()))?;
@@ -99,9 +99,12 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
     let elsewhere = args
         .listen
         .map(|address| (address, Secret::new(init::random_secret())));
-    let here = args
-        .port
-        .map(|port| ((Ipv4Addr::LOCALHOST, port).into(), Secret::new(config::dev::DEMO)));
+    let here = args.port.map(|port| {
+        (
+            (Ipv4Addr::LOCALHOST, port).into(),
+            Secret::new(holdfast_config::dev::DEMO),
+        )
+    });
     // Resolve relative paths now, because the server's working directory may be different.
     let absolute = |path: std::path::PathBuf| {
         std::path::absolute(&path).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
@@ -116,7 +119,7 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
     } else {
         connect::home()?
     };
-    Ok(Config::dev(&home, options, config::environment())?)
+    Ok(Config::dev(&home, options, holdfast_config::environment())?)
 }
 
 /// Adds the console with an account to the configuration, and prints how to log in. The password is random, because any local
@@ -124,7 +127,7 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
 fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
     let mut reservation = None;
     if config.web.is_none() {
-        let (socket, address) = reserve_port(config::web::PORT)
+        let (socket, address) = reserve_port(holdfast_config::sections::web::PORT)
             .or_else(|_| reserve_port(0))
             .map_err(|error| CliError::Failure(format!("cannot open a TCP port for the console: {error}")))?;
         reservation = Some(socket);
@@ -133,14 +136,16 @@ fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
             ..WebConfig::default()
         });
     }
-    let (password, token) = (init::random_secret(), web::credentials::new_token());
-    let password_hash =
-        web::credentials::hash_password(password.as_bytes(), web::credentials::ITERATIONS_IF_RANDOM);
+    let (password, token) = (init::random_secret(), holdfast_web::credentials::new_token());
+    let password_hash = holdfast_web::credentials::hash_password(
+        password.as_bytes(),
+        holdfast_web::credentials::ITERATIONS_IF_RANDOM,
+    );
     config.accounts.push(AccountConfig {
-        name: config::dev::DEMO.to_owned(),
+        name: holdfast_config::dev::DEMO.to_owned(),
         role: Role::Operate,
         password_hash: Some(Secret::new(password_hash)),
-        token_hash: Some(Secret::new(web::credentials::hash_token(&token))),
+        token_hash: Some(Secret::new(holdfast_web::credentials::hash_token(&token))),
     });
     if let Some(url) = config
         .web
@@ -149,7 +154,7 @@ fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
     {
         output::print(format_args!(
             "\nConsole: {url}/\n  log in as {} with the password {password}\n  API: curl -H 'Authorization: Bearer {token}' {url}/api/v1/sessions",
-            config::dev::DEMO
+            holdfast_config::dev::DEMO
         ))?;
     }
     Ok(reservation)

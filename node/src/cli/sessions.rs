@@ -1,14 +1,15 @@
 //! `holdfast sessions`: lists, searches and sorts sessions.
 
 use clap::Args;
+use holdfast_management::api::{Reply, Request, SessionInfo};
+use holdfast_service::human;
+use holdfast_service::human::{dash, or_dash};
+use holdfast_service::top_sessions::{Order, Ranking};
 
-use super::human::{dash, or_dash};
-use super::list::{Format, List};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, connect, human, name_argument, query};
-use crate::api::{Reply, Request, SessionInfo};
-use crate::service::ranking::{Order, Ranking};
+use super::output::list::{Format, List};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
+use super::{CliError, NodeArgs, connect, name_argument, query};
 
 mod details;
 

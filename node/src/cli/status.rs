@@ -1,12 +1,14 @@
 //! `holdfast status`: a one-screen summary of the node, or all its counters and limits.
 
+use holdfast_management::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
+use holdfast_service::human;
+use holdfast_telemetry::metrics::{CounterRow, Limit};
+
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
 use super::output::{self, Output};
 use super::query::{ask, unexpected};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, human};
-use crate::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
-use crate::metrics::{CounterRow, Limit};
+use super::{CliError, NodeArgs};
 
 /// Requests the node's status and prints it.
 pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
@@ -54,7 +56,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         human::octets(table.log_octets),
         human::octets(table.snapshot_octets)
     ))?;
-    super::finalize::print_pending(report.finalization.as_ref(), output)?;
+    super::cluster::finalize::print_pending(report.finalization.as_ref(), output)?;
     output.line(format_args!(
         "tun        {}: {}",
         report.tun.name, report.tun.text
@@ -70,7 +72,7 @@ fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
         }
     }
     if let Some(ipsec) = &report.ipsec {
-        output.line(format_args!("ipsec      {}", super::ipsec::summary(ipsec)))?;
+        output.line(format_args!("ipsec      {}", super::setup::ipsec::summary(ipsec)))?;
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
@@ -144,7 +146,7 @@ fn aggregates(report: &StatusReport, output: &mut Output) -> Result<(), CliError
     for row in report
         .aggregates
         .iter()
-        .flat_map(crate::service::aggregates::rows)
+        .flat_map(holdfast_service::aggregates::rows)
     {
         table.row(
             [row.name, row.direction.to_owned(), row.limit, row.used, row.state],

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_config::values::duration;
+use holdfast_management::api::{Reply, Request, TraceLine};
+use holdfast_telemetry::names;
 use time::{OffsetDateTime, UtcOffset};
 
 use super::output::{self, Output};
 use super::{CliError, NodeArgs, connect, name_argument, query};
-use crate::api::{Reply, Request, TraceLine};
-use crate::config::duration;
-use crate::names;
 
 /// The arguments of `holdfast trace`.
 #[derive(Debug, Args)]

@@ -2,16 +2,17 @@
 
 use std::io::{self, IsTerminal};
 
+use holdfast_management::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
+use holdfast_service::human;
+use holdfast_service::human::{dash, or_dash};
+use holdfast_service::why_summary::{Clock, Explanation, is_online};
+use holdfast_telemetry::names;
 use serde_json::json;
 
-use super::human::{dash, or_dash};
+use super::output::text_table::Align::{Left, Right};
+use super::output::text_table::TextTable;
 use super::output::{self, Output};
-use super::story::{Clock, Explanation, is_online};
-use super::table::Align::{Left, Right};
-use super::table::TextTable;
-use super::{CliError, NodeArgs, human, query};
-use crate::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
-use crate::names;
+use super::{CliError, NodeArgs, query};
 
 /// The maximum length of a name and of a cause in the table, in characters.
 const NAME_MAX: usize = 32;

@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use holdfast_cluster::limits::{COMMAND_VERSION, OLDEST_COMMAND_VERSION};
 use holdfast_cluster::replica::{Lineage, Replica};
+use holdfast_config::Config;
+use holdfast_io::Inbound;
+use holdfast_operator::recovery::obsolete::Marking;
+use holdfast_runtime::members::config_consistency::{Agreement, Agreements};
+use holdfast_runtime::members::{Heard, Members, witnesses};
+use holdfast_runtime::peers::{self, Past, Peers, PeersConfig};
+use holdfast_runtime::table::TableHandle;
+use holdfast_runtime::table::thread::failure_detector::Membership;
+use holdfast_runtime::table::thread::incoming::Incoming;
+use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
-
-use crate::config::Config;
-use crate::io::Inbound;
-use crate::members::agreement::{Agreement, Agreements};
-use crate::members::{Heard, Members, witnesses};
-use crate::metrics::Metrics;
-use crate::peers::{self, Past, Peers, PeersConfig};
-use crate::recovery::obsolete::Marking;
-use crate::table::TableHandle;
-use crate::table::detector::Membership;
-use crate::table::incoming::Incoming;
 
 /// Connects this node to the other members. Returns `None` on a standalone node. Incoming messages are queued
 /// until the table's thread and the shards run.

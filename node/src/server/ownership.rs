@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use holdfast_cluster::{NodeId, Refusal, Verdict};
+use holdfast_config::Config;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::table::thread::handle::take_command;
+use holdfast_runtime::table::{ReplyTo, TableHandle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::waiting::waits_for;
-use crate::config::Config;
-use crate::members::Members;
-use crate::table::handle::take_command;
-use crate::table::{ReplyTo, TableHandle};
+use super::startup_status::waits_for;
 
 const LOG_TARGET: &str = "holdfast::server::ownership";
 

@@ -2,17 +2,17 @@
 //! are restored from their rows.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use actix::prelude::*;
+use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::shard::{Inbox, ShardActor};
+use holdfast_control::engine::{Restore, restore_tunnels};
+use holdfast_io::{Pulses, clock};
+use holdfast_telemetry::metrics::Counter;
 use tokio::sync::{Mutex, oneshot};
-
-use crate::actors::context::Shared;
-use crate::actors::shard::{Inbox, ShardActor};
-use crate::engine::{Restore, restore_tunnels};
-use crate::io::{Pulses, clock};
-use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::server::shards";
 

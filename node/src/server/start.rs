@@ -5,56 +5,56 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_aaa::Filters;
+use holdfast_aaa::radius::client::Settings;
 use holdfast_cluster::log::{DiskLog, LogError};
 use holdfast_cluster::panics::{self, Panic};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
+use holdfast_config::{Config, TunMode};
+use holdfast_control::actors::context::{Shared, SystemClock};
+use holdfast_control::actors::shard::inbox;
+use holdfast_control::engine::{SharedState, Surroundings};
+use holdfast_io::anycast::{Leash, Presence};
+use holdfast_io::coa_socket::CoaSocket;
+use holdfast_io::netlink::Untracked;
+use holdfast_io::process::supervisor::is_supervised;
+use holdfast_io::xdp::FastPath;
+use holdfast_io::{
+    Dataplane, Inbound, Passage, Pulses, SocketError, SocketGroup, Tun, TunError, clock, inbound, ipsec,
+};
+use holdfast_management::api::BindError;
+use holdfast_monitoring::history::{self, History};
+use holdfast_monitoring::http::HttpError;
+use holdfast_monitoring::quality::Quality;
+use holdfast_monitoring::watchers::protected_addresses;
+use holdfast_operator::cluster::finalization::Finalization;
+use holdfast_operator::cluster::rolling_restart;
+use holdfast_operator::recovery::{hold_down, obsolete, promotion};
+use holdfast_operator::{Process, Stop, link_resets};
+use holdfast_runtime::accounting::{Checkpoint, interim_interval_s};
+use holdfast_runtime::keeper::{Call, Claim, Deposit, Own};
+use holdfast_runtime::members::{Members, PeersTransport};
+use holdfast_runtime::messages::ShardSender;
+use holdfast_runtime::peers;
+use holdfast_runtime::radius_sockets::Radius;
+use holdfast_runtime::table::Common;
+use holdfast_runtime::table::engine::TableEngine;
+use holdfast_runtime::table::forwarding::inter_node::ToOwner;
+use holdfast_runtime::table::forwarding::packet_path::PacketThreads;
+use holdfast_runtime::table::forwarding::path_mtu::Paths;
+use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, Reach};
+use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::thread::TableThread;
+use holdfast_runtime::table::thread::failure_detector::past;
+use holdfast_runtime::table::thread::handle::{self, TableHandle};
+use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
-use super::data_folder::Memory;
-use super::device::{self, is_tried_out, open_tun, pass_over, start_presence, start_routes, tun_text};
-use super::front::Front;
+use super::data_dir_check::Memory;
+use super::kernel_setup::{self, is_tried_out, open_tun, pass_over, start_presence, start_routes, tun_text};
+use super::management_endpoints::Front;
 use super::ownership::{self, TakeError};
-use super::{beginning, data_folder, join, shards};
-use crate::aaa::Filters;
-use crate::aaa::radius::client::Settings;
-use crate::accounting::{Checkpoint, interim_interval_s};
-use crate::actors::context::{Shared, SystemClock};
-use crate::actors::shard::inbox;
-use crate::anycast::{Leash, Presence};
-use crate::api::BindError;
-use crate::config::{Config, TunMode};
-use crate::engine::{SharedState, Surroundings};
-use crate::history::{self, History};
-use crate::http::HttpError;
-use crate::io::coa::CoaSocket;
-use crate::io::fast::FastPath;
-use crate::io::ipsec;
-use crate::io::netlink::Untracked;
-use crate::io::radius::Radius;
-use crate::io::supervisor::is_supervised;
-use crate::io::{
-    Dataplane, Inbound, Passage, Pulses, SocketError, SocketGroup, Tun, TunError, clock, inbound,
-};
-use crate::keeper::{Call, Claim, Deposit, Own};
-use crate::members::{Members, PeersTransport};
-use crate::messages::ShardSender;
-use crate::metrics::Metrics;
-use crate::operator::finalization::Finalization;
-use crate::operator::{Process, Stop, link_resets, turns};
-use crate::peers;
-use crate::quality::Quality;
-use crate::recovery::{hold_down, obsolete, promotion};
-use crate::table::Common;
-use crate::table::detector::past;
-use crate::table::directory::Directory;
-use crate::table::engine::TableEngine;
-use crate::table::handle::{self, TableHandle};
-use crate::table::packet_path::PacketThreads;
-use crate::table::passage::ToOwner;
-use crate::table::path_mtu::Paths;
-use crate::table::reach::{PoolNetworks, Reach};
-use crate::table::thread::TableThread;
-use crate::watchers::protect;
+use super::{bootstrap, data_dir_check, join, shards};
 
 const LOG_TARGET: &str = "holdfast::server::start";
 
@@ -84,7 +84,7 @@ pub enum StartError {
     Http(#[from] HttpError),
     /// The HTTP API and the console cannot be started.
     #[error(transparent)]
-    Web(#[from] crate::web::StartError),
+    Web(#[from] holdfast_web::StartError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -154,14 +154,14 @@ impl Node {
         let (mut replica, members) = front.during(entering).await?;
         let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
-        let mut claim = call.claim(&config, device::lingers(&config), is_alone);
+        let mut claim = call.claim(&config, kernel_setup::lingers(&config), is_alone);
         // Open the TUN device first, because a socket may be bound to its anycast address. A successful bind
         // then proves that the host has the address, which IP_FREEBIND would hide.
         let tun = open_tun(&config, count, claim.tun.take())?;
         front.open_on_tun(&config).await?;
         let untracked = pass_over(&config, tun.is_ok());
         let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
-        let over_ip = crate::operator::OverIp::open(&config, &mut sockets);
+        let over_ip = holdfast_operator::OverIp::open(&config, &mut sockets);
         let own = what_to_leave(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
         let pulses = Arc::new(Pulses::default());
@@ -181,7 +181,7 @@ impl Node {
             dataplane.trunks().set_lease(Duration::ZERO);
             members.open(dataplane.entrance());
         }
-        device::start_fast_path(
+        kernel_setup::start_fast_path(
             &config,
             &dataplane,
             has_tun,
@@ -224,7 +224,7 @@ impl Node {
         if let Some(own) = &own {
             forwarding.count_in(own.ledger.clone(), metrics.clone());
         }
-        protect::before_sessions(&common, replica.table()).await;
+        protected_addresses::before_sessions(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
         front.during(report_panic(&front, rebuild)).await?;
         promoted.unwrap_or_default().restore(&common.directory);
@@ -253,7 +253,7 @@ impl Node {
             .during(take_groups(&config, &common.table, members.as_ref(), &front))
             .await?;
         let outlook = Arc::default();
-        let protecting = protect::start(common.clone(), Arc::clone(&outlook)).await;
+        let protecting = protected_addresses::start(common.clone(), Arc::clone(&outlook)).await;
         // Before any actor can change the table, and before the counters are read.
         front.during(take_over(deposit.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
@@ -318,7 +318,7 @@ fn what_to_leave(
     tun: Option<&Tun>,
     claim: &mut Claim,
 ) -> Option<Own> {
-    let own = tun.filter(|_| device::lingers(config)).and_then(|tun| {
+    let own = tun.filter(|_| kernel_setup::lingers(config)).and_then(|tun| {
         let own = Own::new(config, sockets, tun);
         own.inspect_err(|error| tracing::warn!(target: LOG_TARGET, "keeper: the fast path stops if the daemon exits: {error}"))
             .ok()
@@ -367,7 +367,7 @@ async fn take_groups(
 ) -> Result<(), StartError> {
     let taken = tokio::select! {
         taken = ownership::take(table, config, members.map(Arc::as_ref)) => taken,
-        never = beginning::knock(config, members) => match never {},
+        never = bootstrap::knock(config, members) => match never {},
     };
     if let Some(failure) = table.published().table_failure().filter(|failure| failure.panic) {
         return Err(front.waits.fail(failure.clone()).await);
@@ -423,8 +423,8 @@ async fn enter_cluster(
 ) -> Result<(Replica, Option<Arc<Members>>), StartError> {
     let joins = match &config.cluster {
         Some(cluster) if cluster.automatic && is_fresh(&log) => {
-            turns::expect_share(&config.node.data_dir);
-            beginning::joins(config, metrics, &front.waits).await?
+            rolling_restart::expect_share(&config.node.data_dir);
+            bootstrap::joins(config, metrics, &front.waits).await?
         }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),
     };
@@ -433,7 +433,7 @@ async fn enter_cluster(
     let transport = PeersTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
     let remembered = past(&replica);
-    data_folder::check_folder(config, &remembered).map_err(StartError::WrongFolder)?;
+    data_dir_check::check_folder(config, &remembered).map_err(StartError::WrongFolder)?;
     let members = join::join(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
     if let Some(members) = &members {
         front.waits.know(members.clone());
@@ -442,7 +442,7 @@ async fn enter_cluster(
         // Skip the check after a promotion: the other members were just found to be down, and traffic pauses
         // until this node is ready.
         if !is_promoted {
-            data_folder::compare(config, memory, members)
+            data_dir_check::compare(config, memory, members)
                 .await
                 .map_err(StartError::WrongFolder)?;
         }

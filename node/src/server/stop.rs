@@ -4,17 +4,18 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_lns::terminate_cause;
+use holdfast_operator::Stop;
+use holdfast_operator::cluster::{handover, membership};
+use holdfast_operator::recovery::obsolete;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
+use holdfast_runtime::accounting::shutdown;
+use holdfast_runtime::messages::TunnelOrder;
 use tokio::time::Instant;
 
 use super::DISCONNECT_PATIENCE;
 use super::start::Node;
-use crate::accounting::last_records;
-use crate::lns::terminate_cause;
-use crate::messages::TunnelOrder;
-use crate::operator::{Stop, handover, membership};
-use crate::recovery::obsolete;
 
 const LOG_TARGET: &str = "holdfast::server::stop";
 
@@ -69,7 +70,7 @@ impl Node {
             Stop::Disconnect => {
                 self.disconnect_all().await;
                 let radius = &self.shared.radius;
-                last_records::tell_servers(&self.shared, radius, DISCONNECT_PATIENCE).await;
+                shutdown::tell_servers(&self.shared, radius, DISCONNECT_PATIENCE).await;
                 ExitCode::SUCCESS
             }
             Stop::Broken(why) => {

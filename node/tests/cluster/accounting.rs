@@ -4,9 +4,9 @@
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::data::{Line, l2tp};
-use crate::radius::{Heard, INTERIM, OFF, ON, SECRET, START, STOP, Server};
-use crate::site::{POOL, Site};
+use crate::fixture::{POOL, Site};
+use crate::mock_radius::{Heard, INTERIM, OFF, ON, SECRET, START, STOP, Server};
+use crate::subscriber_traffic::{Line, l2tp};
 
 /// The size of an IP packet with an ICMP echo of four payload bytes.
 const PING_OCTETS: u64 = 32;

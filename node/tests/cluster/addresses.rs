@@ -7,8 +7,8 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::{CallEnd, SessionId};
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::site::{Site, stop_all, text};
+use crate::fixture::{Site, stop_all, text};
+use crate::test_lac::connect_lac;
 
 /// The user of call 1 of a LAC's tunnel 1.
 const FIRST: &str = "[[user]]\nname = \"257\"\npassword = \"pw\"\n";

@@ -1,12 +1,12 @@
 //! Tests an aggregate rate limit in a cluster. `bench --aggregate` measures its accuracy.
 
-use holdfast::api::{AggregateUse, StatusReport};
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
+use holdfast_management::api::{AggregateUse, StatusReport};
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::site::{Site, text};
+use crate::fixture::{Site, text};
+use crate::test_lac::connect_lac;
 
 const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
 

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::time::{Duration, SystemTime};
 
-use holdfast::aaa::radius::dictionary::{Code, attribute, vendor};
-use holdfast::aaa::radius::{Builder, Packet};
+use holdfast_aaa::radius::{Builder, Packet};
 use holdfast_cluster::limits::EXPIRY_FROM;
+use holdfast_config::radius_attributes::dictionary::{Code, attribute, vendor};
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::data::{Line, l2tp};
-use crate::radius::{SECRET, START, STOP, Server};
-use crate::site::{POOL, Site, member, text};
+use crate::fixture::{POOL, Site, member, text};
+use crate::mock_radius::{SECRET, START, STOP, Server};
+use crate::subscriber_traffic::{Line, l2tp};
 
 /// The user name of the only subscriber.
 const USER: &str = "257";
@@ -258,7 +258,7 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
         b.text(attribute::USER_NAME, USER)
             .u32(attribute::SESSION_TIMEOUT, 1);
     });
-    crate::site::stop_all(daemons.split_off(1), Signal::SIGKILL);
+    crate::fixture::stop_all(daemons.split_off(1), Signal::SIGKILL);
     site.until("the node has noticed", || {
         line.turn();
         site.counter(1, "ride_throughs_total") > 0

@@ -1,13 +1,13 @@
 //! A rate limit that follows the speed of the line, in a cluster.
 
-use holdfast::api::SessionInfo;
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
+use holdfast_management::api::SessionInfo;
 use holdfast_protocol::Speeds;
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::site::{Site, text};
+use crate::fixture::{Site, text};
+use crate::test_lac::connect_lac;
 
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";

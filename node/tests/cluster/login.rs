@@ -6,9 +6,9 @@ mod billing;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 
-use crate::caller::connect_lac;
-use crate::radius::{SECRET, Server};
-use crate::site::{POOL, Site};
+use crate::fixture::{POOL, Site};
+use crate::mock_radius::{SECRET, Server};
+use crate::test_lac::connect_lac;
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 

@@ -5,13 +5,13 @@ use std::net::Ipv4Addr;
 use std::process::Stdio;
 
 use holdfast::call::echo_request;
-use holdfast::dataplane::mppe::BLOCK;
+use holdfast_dataplane::mppe::BLOCK;
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::site::{Site, text};
+use crate::fixture::{Site, text};
+use crate::test_lac::connect_lac;
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);

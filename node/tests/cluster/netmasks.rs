@@ -1,18 +1,18 @@
 //! Tests of a Framed-IP-Netmask that covers other subscribers. The mock RADIUS server assigns the addresses
 //! that the user name lists.
 
-use holdfast::api::{SessionInfo, StatusReport};
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
+use holdfast_management::api::{SessionInfo, StatusReport};
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 
-use crate::caller::connect_lac;
-use crate::finalize::run_previous_release;
-use crate::radius::{SECRET, Server};
-use crate::site::{POOL, Site, stop_all, text};
+use crate::fixture::{POOL, Site, stop_all, text};
+use crate::members::finalize::run_previous_release;
+use crate::mock_radius::{SECRET, Server};
+use crate::test_lac::connect_lac;
 
 const NETWORK: &str = "203.0.113.0/24";
 const ADA: &str = "ada+203.0.113.10/24";

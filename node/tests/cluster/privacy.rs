@@ -6,8 +6,8 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::caller::connect_lac;
-use crate::site::{POOL, Site, text};
+use crate::fixture::{POOL, Site, text};
+use crate::test_lac::connect_lac;
 
 /// A Latin-1 name that is not valid UTF-8. [`TYPED`] is how an operator enters it.
 const NAME: &[u8] = b"j\xfcrgen@isp.example";

@@ -5,9 +5,9 @@ use std::time::Duration;
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
 
-use crate::caller::connect_lac;
+use crate::fixture::Site;
 use crate::line_rate::session;
-use crate::site::Site;
+use crate::test_lac::connect_lac;
 
 /// At this rate, a burst of 10 ms is less than one ping, and a burst of 250 ms is ten pings.
 const POLICY: &str = "[[policy]]\nname = 'fibre'\nrate_up = '400k'\n";

@@ -6,9 +6,9 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::{Secret, Settings};
 
-use crate::caller::connect_lac;
-use crate::radius::{SECRET, Server};
-use crate::site::{POOL, Site, text};
+use crate::fixture::{POOL, Site, text};
+use crate::mock_radius::{SECRET, Server};
+use crate::test_lac::connect_lac;
 
 fn until_explained(site: &Site, caller: &mut ConnectedLac, who: &str, reason: &str) {
     caller.until(reason, |_| {

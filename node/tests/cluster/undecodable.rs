@@ -5,8 +5,8 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::site::{POOL, Site, stop_all, text};
+use crate::fixture::{POOL, Site, stop_all, text};
+use crate::test_lac::connect_lac;
 
 /// Adds the extension to the session of user 257 while the node is stopped.
 fn extend(site: &Site) {

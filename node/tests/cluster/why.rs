@@ -8,8 +8,8 @@ use std::process::{Output, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use holdfast::aaa::radius::dictionary::Code;
-use holdfast::aaa::radius::{Builder, Packet};
+use holdfast_aaa::radius::{Builder, Packet};
+use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
@@ -18,9 +18,9 @@ use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use nix::sys::signal::Signal;
 
-use crate::caller::connect_lac;
-use crate::radius::{SECRET as RADIUS_SECRET, Server};
-use crate::site::{POOL, SECRET, Site, text};
+use crate::fixture::{POOL, SECRET, Site, text};
+use crate::mock_radius::{SECRET as RADIUS_SECRET, Server};
+use crate::test_lac::connect_lac;
 
 /// The number of lines that go down together.
 const LINES: u16 = 6;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
-use holdfast::dataplane::sequence::SendSequence;
-use holdfast::dataplane::{
+use holdfast_dataplane::sequence::SendSequence;
+use holdfast_dataplane::{
     DropReason, Magics, SessionEntry, SessionShared, ShardTotals, TableUpdate, TunnelEntry, TunnelShared,
 };
-use holdfast::io::{Dataplane, Inbound, Passage, PppRoute, Pulses, SendError, SocketGroup, Tun, inbound};
+use holdfast_io::{Dataplane, Inbound, Passage, PppRoute, Pulses, SendError, SocketGroup, Tun, inbound};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg};
 use tokio::sync::mpsc;
@@ -93,7 +93,7 @@ impl Lns {
         SessionEntry {
             tunnel: tunnel_id(tunnel),
             session: session_id(session),
-            encapsulation: holdfast::dataplane::Encapsulation::V2(tunnel_id(tunnel), session_id(session)),
+            encapsulation: holdfast_dataplane::Encapsulation::V2(tunnel_id(tunnel), session_id(session)),
             open: true,
             ipv6: true,
             interface_id: 1,
@@ -106,7 +106,7 @@ impl Lns {
             sequencing: false,
             mppe: None,
             filters: 0,
-            limits: holdfast::dataplane::rate::Limits::default(),
+            limits: holdfast_dataplane::rate::Limits::default(),
             magics: MAGICS,
             shared: Arc::new(SessionShared::new(
                 self.dataplane.shards(),

@@ -5,7 +5,7 @@
 //! are rejected, notably multilink.
 
 use crate::auth::AuthMethod;
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::lcp_option;
 use crate::link::LinkConfig;
 use crate::negotiator::{Answer, OptionHandling};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Counter, Link, OpenLink};
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::{code, protocol};
 use crate::lcp::keepalive::Due;
 use crate::lcp::options::Side;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::machine::Machine;
+use super::phases::Machine;
 use super::{Counter, Link, LinkConfig, Shared};
 use crate::auth::Supplicant;
 use crate::automaton::State;

@@ -2,7 +2,7 @@
 //!
 //! An acceptable Configure-Request from the peer is withheld from the automaton. The automaton therefore goes
 //! from Req-Sent to Ack-Rcvd first, and sending the Configure-Ack is the last step into Opened.
-//! [`gate`](super::gate) releases the request after the commit. Requests that need a Nak or a Reject are
+//! [`gate`](super::commit_gate) releases the request after the commit. Requests that need a Nak or a Reject are
 //! answered immediately.
 //!
 //! In the client role nothing is withheld, because the peer may be waiting in the same manner. The row is
@@ -10,12 +10,12 @@
 
 use std::time::Duration;
 
-use super::machine::{Machine, Phase};
+use super::duplicate_requests::Refused;
 use super::output::request_hash;
-use super::refused::Refused;
+use super::phases::{Machine, Phase};
 use super::{Counter, LinkConfig, OpenNcp, Output, Shared};
 use crate::automaton::{Event, State};
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::iana::code;
 use crate::ncp::{Ncp, NcpConfig, NcpOptions};
 use crate::negotiator::{Answer, Effect, Negotiator, RESTART_CAP, Run, Trouble};

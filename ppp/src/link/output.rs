@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use sha1::{Digest, Sha1};
 
 use crate::auth::{AuthMethod, AuthRequest};
-use crate::cause::Cause;
+use crate::disconnect_cause::Cause;
 use crate::frame;
 use crate::ncp::{Ncp, NcpConfig};
 use crate::packet::Packet;

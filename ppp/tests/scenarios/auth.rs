@@ -4,7 +4,7 @@ use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthMethod, Cause, Counter, Credential, LinkConfig, Secret, Verdict};
 use md5::{Digest, Md5};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 fn config(method: AuthMethod) -> LinkConfig {
     LinkConfig {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_ppp::{AuthMethod, Cause, Direction, LinkConfig, frame};
 
-use crate::bench::{CHAP, LCP, PEER, REQUEST, encode, seconds};
-use crate::world::World;
+use crate::fixture::{CHAP, LCP, PEER, REQUEST, encode, seconds};
+use crate::simulation::World;
 
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 

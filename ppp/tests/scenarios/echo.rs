@@ -2,7 +2,7 @@
 
 use holdfast_ppp::{Cause, Counter, Ncp};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 fn our_magic(bench: &Bench) -> [u8; 4] {
     bench.link.row().expect("open").local_magic.to_be_bytes()

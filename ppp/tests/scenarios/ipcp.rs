@@ -2,7 +2,7 @@
 
 use holdfast_ppp::{Cause, Counter, Direction, Ncp};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 const VJ: [u8; 6] = [2, 6, 0, 0x2d, 15, 1];
 

@@ -2,7 +2,7 @@
 
 use holdfast_ppp::{Cause, Counter, Direction, Ipv6cpConfig, LinkConfig, Ncp, NcpConfig};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 const ZERO: [u8; 8] = [0; 8];
 

@@ -2,7 +2,7 @@
 
 use holdfast_ppp::{AuthMethod, Cause, Counter, Direction, LinkConfig, Ncp};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 /// The magic number in a list of LCP options.
 fn magic_of(options: &[u8]) -> Vec<u8> {

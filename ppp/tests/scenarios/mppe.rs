@@ -2,7 +2,7 @@
 
 use holdfast_ppp::mppe::{Keys, Mode, Status};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 const CCP: u16 = 0x80fd;
 const RESET_REQUEST: u8 = 14;

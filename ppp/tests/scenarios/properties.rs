@@ -8,7 +8,7 @@ use holdfast_ppp::{AuthMethod, LinkConfig, Ncp, OpenLink, OpenNcp, Proxy, Secret
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::bench::*;
+use crate::fixture::*;
 
 /// A random action of the peer or the application.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use holdfast_ppp::{AuthMethod, Counter, Credential, LinkConfig, Proxy, Secret};
 
-use crate::bench::*;
+use crate::fixture::*;
 
 /// MRU 1456, CHAP with MD5, magic number.
 const SENT_CHAP: [u8; 15] = [

@@ -10,12 +10,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use holdfast::web::credentials;
 use holdfast_host::command::run;
 use holdfast_host::port::unused_port;
 use holdfast_host::process::poll;
 use holdfast_lab::cleanup;
 use holdfast_lab::daemon::Daemon;
+use holdfast_web::credentials;
 use rand::distr::{Alphanumeric, SampleString};
 
 use self::subscribers::{FLAPPING, LACS, LOSSY, REFUSED, Routes, SLOW};
@@ -80,7 +80,7 @@ pub fn play(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<b
 
 impl Ports {
     fn of(node: u8) -> io::Result<Self> {
-        let usual = holdfast_config::web::PORT + u16::from(node) - 1;
+        let usual = holdfast_config::sections::web::PORT + u16::from(node) - 1;
         Ok(Self {
             l2tp: unused_port()?,
             members: unused_port()?,

@@ -1,13 +1,13 @@
 //! The `demo` command: subscribers dial in, a node is killed with -9, and no session is lost.
 //!
 //! As root, the demo runs three nodes behind an anycast address ([`cluster`]). Otherwise, or on request, it
-//! runs one node ([`one`]). [`console`] shows the web console instead.
+//! runs one node ([`standalone`]). [`console`] shows the web console instead.
 
 mod canvas;
 mod cluster;
 mod console;
-mod one;
 mod screen;
+mod standalone;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use holdfast_host::apt::install_missing;
 use holdfast_host::daemon::{build, build_command};
 use holdfast_host::toolchain::own_profile;
-use holdfast_lab::{self, cleanup};
+use holdfast_lab::cleanup;
 
 use screen::Screen;
 
@@ -100,7 +100,7 @@ impl Options {
         let unnoticed = if self.console {
             console::play(&program, self.stop_after.map(Duration::from_secs), &screen)?
         } else if alone {
-            one::play(&setting, &program, self.keep, screen)?
+            standalone::play(&setting, &program, self.keep, screen)?
         } else {
             cluster::play(&setting, &program, screen).map_err(|error| {
                 format!("{error}\n(`demo --one` uses a standalone node and needs no network namespaces)")

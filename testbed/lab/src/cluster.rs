@@ -1,32 +1,32 @@
 //! A cluster in network namespaces, with BGP routers and simulated LACs. The chaos scenarios, the cluster benchmarks and
 //! the demo run on it.
 
-pub mod ailments;
-pub mod bed;
+pub mod bgp_speaker;
 pub mod disks;
 pub mod error;
 pub mod features;
-pub mod lines;
+pub mod firewall;
+pub mod fixture;
 pub mod membership;
 pub mod mesh;
 pub mod next_lns;
 pub mod node;
 pub mod outage;
+pub mod process_faults;
+pub mod radius_relay;
 pub mod real_client;
-pub mod relay;
 pub mod router;
-pub mod speaker;
-pub mod stage;
-pub mod standing;
-pub mod verdict;
-pub mod wall;
+pub mod scenario_result;
+pub mod site_tunnels;
+pub mod standing_checks;
+pub mod topology;
 
-pub use bed::{ANYCAST, Bed, CORE, Settings};
 pub use error::{Error, Result};
+pub use fixture::{Setting, Stage};
 pub use node::{Member, Node, View};
 pub use router::{Program, Routers};
-pub use stage::{Setting, Stage};
-pub use verdict::{Spread, Summary, Verdict};
+pub use scenario_result::{Spread, Summary, Verdict};
+pub use topology::{ANYCAST, Bed, CORE, Settings};
 
 /// Required programs and their Debian packages.
 pub const NEEDED: &[(&str, &str)] = &[

@@ -14,7 +14,6 @@
 //! leftovers of a killed run.
 
 pub mod apt;
-pub mod behind;
 pub mod caller;
 pub mod capture;
 pub mod cleanup;
@@ -23,7 +22,6 @@ pub mod daemon;
 pub mod debian;
 pub mod dhcp6;
 pub mod dialup;
-pub mod emulated;
 pub mod error;
 pub mod ethernet;
 pub mod freeradius;
@@ -40,9 +38,11 @@ pub mod node_api;
 pub mod node_config;
 pub mod node_program;
 pub mod process;
+pub mod qemu_machine;
 pub mod radclient;
 pub mod server;
 pub mod stats;
+pub mod tcp_transfer;
 pub mod topology;
 
 use std::fs;

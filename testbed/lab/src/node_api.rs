@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use holdfast_common::api::{
+use holdfast_management::api::{
     Client, ClientError, Fault, Reply, Request, SessionInfo, StatusReport, Target, TunnelInfo,
 };
 use holdfast_protocol::{SessionId, TunnelId};

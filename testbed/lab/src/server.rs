@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use holdfast_common::api::types::SessionInfo;
 use holdfast_host::command::{own_program, run};
 use holdfast_host::{Error, Result};
+use holdfast_management::api::types::SessionInfo;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::packet::{ConfigOption, Packet, encode_options, parse_options};
 use md5::{Digest, Md5};
 
-use super::encrypted::Encrypted;
+use super::mppe_client::Encrypted;
 use crate::mschap;
 
 const CHAP: u16 = 0xc223;

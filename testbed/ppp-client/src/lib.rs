@@ -2,10 +2,10 @@
 //! The load generator has its own client, and uses only the public modules.
 
 mod client;
-mod encrypted;
 pub mod mppe;
+mod mppe_client;
 pub mod mschap;
 pub mod packet;
 
 pub use client::{Client, Event, Fall};
-pub use encrypted::PACKETS_PER_PING;
+pub use mppe_client::PACKETS_PER_PING;

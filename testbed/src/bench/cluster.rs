@@ -9,7 +9,7 @@ use holdfast_lab::daemon::Memory;
 use holdfast_lab::load_generator::{Plan, Simulator};
 use serde::Serialize;
 
-use super::hold::{CHECK_TIMEOUT, FEW, grow};
+use super::session_memory::{CHECK_TIMEOUT, FEW, grow};
 use super::setup::{self, SetupResult};
 use super::{Setting, open_tunnels, release};
 use crate::chaos;

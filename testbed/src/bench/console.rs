@@ -7,15 +7,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
-use holdfast::history::{Disk, Record};
-use holdfast::web::credentials;
 use holdfast_host::port::unused_port;
 use holdfast_lab::load_generator::{Plan, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_monitoring::history::{Disk, Record};
+use holdfast_web::credentials;
 use serde::Serialize;
 
-use super::hold::grow;
-use super::path::cpu;
+use super::forwarding::cpu;
+use super::session_memory::grow;
 use super::{LACS, Setting, open_tunnels, release};
 use crate::restart::Error;
 

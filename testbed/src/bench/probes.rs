@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
-use holdfast::api::{Reply, Request};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_management::api::{Reply, Request};
 use serde::Serialize;
 
-use super::hold::grow;
-use super::path::cpu;
+use super::forwarding::cpu;
+use super::session_memory::grow;
 use super::{Setting, open_tunnels, simulate};
 use crate::restart::Error;
 

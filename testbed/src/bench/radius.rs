@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use holdfast::aaa::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
-use holdfast::aaa::radius::{Builder, Code, Packet};
+use holdfast_aaa::radius::{Builder, Code, Packet};
+use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 
@@ -184,7 +184,7 @@ fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast::aaa::radius::verify_reply;
+    use holdfast_aaa::radius::verify_reply;
 
     use super::*;
 

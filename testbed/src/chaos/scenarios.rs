@@ -1,16 +1,16 @@
 //! The list of all chaos scenarios, and the lab that each requires.
 
+mod degraded;
 mod ethernet;
-mod half_dead;
 pub mod ipsec;
 mod ipv6;
 mod kill;
 pub mod l2tpv3;
 mod links;
 mod members;
-mod moments;
 pub mod mppe;
 mod network;
+mod non_members;
 mod pair;
 pub mod radius;
 mod redial;
@@ -20,12 +20,12 @@ mod rollback;
 mod sick;
 pub mod site;
 pub mod soak;
-mod stranger;
 mod table_failure;
+mod timed_kills;
 mod upgrade;
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
 
 /// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
@@ -105,13 +105,13 @@ pub const ALL: &[Scenario] = &[
         name: "acknowledged-kill",
         about: "kill -9 right after the reply to a HELLO, ICRQ, ICCN or CDN, and right after IPCP opens",
         needs: Needs::Anything,
-        play: moments::acknowledged,
+        play: timed_kills::acknowledged,
     },
     Scenario {
         name: "burst-kill",
         about: "kill -9 during a burst of 200 calls in 0.1 s",
         needs: Needs::Anything,
-        play: moments::burst,
+        play: timed_kills::burst,
     },
     Scenario {
         name: "rolling",
@@ -269,7 +269,7 @@ pub const ALL: &[Scenario] = &[
         about: "connect a node of another cluster and a duplicate of a member, and send garbage to the \
                 members",
         needs: Needs::Cluster,
-        play: stranger::knock,
+        play: non_members::knock,
     },
     Scenario {
         name: "grow-shrink",
@@ -324,20 +324,20 @@ pub const ALL: &[Scenario] = &[
         name: "core-link",
         about: "take down the owner's link to the core for 30 s, then that of all nodes for 8 s",
         needs: Needs::Apart,
-        play: half_dead::core_link,
+        play: degraded::core_link,
     },
     Scenario {
         name: "lac-link-restart",
         about: "kill the owner, then the leader; restart each without its link to the LACs and tell it to \
                 take groups",
         needs: Needs::Apart,
-        play: half_dead::lac_link_restart,
+        play: degraded::lac_link_restart,
     },
     Scenario {
         name: "frozen",
         about: "SIGSTOP the owner and its parent process for 30 s while its BIRD keeps running",
         needs: Needs::Apart,
-        play: half_dead::frozen,
+        play: degraded::frozen,
     },
     Scenario {
         name: "links",

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::{fs, io};
 
-use holdfast::metrics::{Counter, Limit};
 use holdfast_host::toolchain::workspace;
+use holdfast_telemetry::metrics::{Counter, Limit};
 
 use crate::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
 

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 /// Returns the contents of `values.schema.json`.
 pub fn text() -> String {
     let mut schema = chart();
-    schema["properties"]["config"] = holdfast::config::reference::chart_schema();
+    schema["properties"]["config"] = holdfast_config::generated_docs::chart_schema();
     schema["required"]
         .as_array_mut()
         .expect("made so")

@@ -5,15 +5,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast::api::StatusReport;
 use holdfast_lab::cleanup;
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 use holdfast_lab::node_config::Settings;
+use holdfast_management::api::StatusReport;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 use super::private_mount::{SmallDisk, privately};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

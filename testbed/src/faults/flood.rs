@@ -14,7 +14,7 @@ use holdfast_lab::node_config::Settings;
 use holdfast_protocol::TunnelId;
 
 use super::error::{Error, Outcome, ensure};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 use super::{Setting, datagrams};
 
 const SESSIONS: u32 = 200;

@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
-use super::site::{PATIENCE, Site};
+use super::fixture::{PATIENCE, Site};
 
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const DEVICE: &str = "holdfast0";

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use holdfast::api::Fault;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
+use holdfast_management::api::Fault;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;

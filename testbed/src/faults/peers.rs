@@ -1,13 +1,13 @@
 //! Fault scenarios with a wrong tunnel secret, an unknown LAC, malformed packets, an exhausted pool and
 //! address conflicts.
 
-use holdfast::api::Fault;
 use holdfast_lab::load_generator::{Command, Plan};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
+use holdfast_management::api::Fault;
 
 use super::error::{Error, Outcome, ensure, ensure_says};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 use super::{Setting, datagrams};
 
 const SESSIONS: u32 = 200;

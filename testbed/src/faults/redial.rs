@@ -4,12 +4,12 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast::lns::redials::{CALL_INTERVAL, CALLS_AT_ONCE};
 use holdfast_lab::load_generator::{Command, Plan};
 use holdfast_lab::node_config::Settings;
+use holdfast_lns::admission::login_throttle::{CALL_INTERVAL, CALLS_AT_ONCE};
 
 use super::error::{Outcome, ensure};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 use super::{Error, Setting};
 
 /// Tunnels per wave. Three waves leave less than 10 % of the IDs free.

@@ -8,7 +8,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure};
-use super::site::{Site, ensure_undisturbed};
+use super::fixture::{Site, ensure_undisturbed};
 
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;

@@ -9,7 +9,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure};
-use super::site::{Site, ensure_undisturbed};
+use super::fixture::{Site, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;

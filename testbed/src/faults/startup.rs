@@ -7,7 +7,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::Setting;
 use super::error::{Error, Outcome, ensure, ensure_says};
-use super::site::{PATIENCE, Site, ensure_undisturbed};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
 
 /// Another process has bound the L2TP port.
 pub fn port_in_use(setting: &Setting) -> Result<Outcome, Error> {

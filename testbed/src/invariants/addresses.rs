@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use holdfast::table::forwarding::address;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{Effect, Table};
 use holdfast_protocol::SessionIds;
+use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
 use crate::sim::{Fact, World};

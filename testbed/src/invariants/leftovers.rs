@@ -1,8 +1,8 @@
 //! Final check: after the LACs have disconnected, no member has one of their tunnels, a subscriber's address
 //! or a pending accounting record.
 
-use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::{NodeId, Table};
+use holdfast_lns::rows::session_kind::SessionKind;
 
 use super::Violation;
 use crate::sim::{Machine, World};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast::metrics::Counter;
+use holdfast_telemetry::metrics::Counter;
 
 use super::Invariant;
 use crate::sim::{Fact, World};

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::lns::kind::SessionKind;
-use holdfast::lns::ride_through::gap::DOUBT;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_lns::ride_through::gap::DOUBT;
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionIds, TunnelId};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::lns::kind::SessionKind;
 use holdfast_cluster::NodeId;
+use holdfast_lns::rows::session_kind::SessionKind;
 
 use super::Violation;
 use crate::sim::{Machine, World};

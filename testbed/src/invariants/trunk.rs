@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::dataplane::ethernet::Vlan;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::Why;
+use holdfast_dataplane::ethernet::Vlan;
 
 use super::Invariant;
 use crate::sim::{Fact, World};

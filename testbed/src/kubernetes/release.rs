@@ -16,7 +16,7 @@ use holdfast_lab::helm;
 use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
 
-use super::outside::{ANYCAST, CORE};
+use super::isp_network::{ANYCAST, CORE};
 use super::{LABEL, Place};
 
 /// Each run uses its own namespace, because Kubernetes takes minutes to delete one.
@@ -65,7 +65,7 @@ impl Release {
         {
             let file = folder.path().join(format!("{tag}.tar"));
             image::build(program, &format!("holdfast:{tag}"), &file)?;
-            let mut load = super::outside::command("", &place.load);
+            let mut load = super::isp_network::command("", &place.load);
             run(load.arg(&file))?;
         }
         let mut release = Self {

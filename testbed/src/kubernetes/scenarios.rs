@@ -8,9 +8,9 @@ use holdfast_host::command::run;
 use holdfast_lab::error::expect_that;
 use serde_json::{Value, json};
 
-use super::outside;
+use super::fixture::Stage;
+use super::isp_network;
 use super::release::{Release, pod};
-use super::stage::Stage;
 
 /// A scenario's name, description and entry point.
 #[derive(Debug)]
@@ -234,7 +234,7 @@ fn node(stage: &mut Stage) -> Result<()> {
     };
     stage.watch("a node is lost permanently", |stage| {
         let node = stage.release.node_of(2)?;
-        run(&mut outside::command(&destroy, &node))?;
+        run(&mut isp_network::command(&destroy, &node))?;
         stage
             .release
             .upgrade(|values| values["lostNodes"] = json!([node]))?;

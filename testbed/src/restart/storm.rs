@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_lab::load_generator::{Command, HangUp};
 use rand::RngExt;
 
-use super::stage::{Error, Setting, Stage};
-use super::verdict::Verdict;
+use super::fixture::{Error, Setting, Stage};
+use super::scenario_result::Verdict;
 
 /// Subscribers besides the established ones, for the calls that arrive meanwhile.
 const EXTRA: u32 = 400;

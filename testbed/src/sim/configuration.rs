@@ -4,11 +4,11 @@ use std::fmt::Write;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use holdfast::config::Config;
+use holdfast_config::Config;
 
 use super::node::trunks::TRUNK;
 use super::setup::Setup;
-use super::{far, lac};
+use super::{lac, remote_lns};
 
 /// The secret of both RADIUS servers.
 pub const RADIUS_SECRET: &str = "known to both the client and the server";
@@ -47,14 +47,14 @@ pub fn of(setup: &Setup) -> Config {
         }
     }
     if setup.onward {
-        let next = far::address(setup.lines);
+        let next = remote_lns::address(setup.lines);
         section(
             "[[forward]]",
             &format!("name = 'onward'\nlacs = ['first']\nendpoints = ['{next}']\nipsec = 'routed'"),
         );
     }
     for line in 0..setup.lines {
-        let (far, login) = (far::address(line), "user = 'we'\npassword = 'line'");
+        let (far, login) = (remote_lns::address(line), "user = 'we'\npassword = 'line'");
         let number = if line == 1 { "call_number = '0800'" } else { "" };
         section(
             "[[site]]",

@@ -196,7 +196,7 @@ pub enum Fact {
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
     /// A node has encrypted MPPE packets, from this position up to this number.
     KeysUsed {
-        from: holdfast::dataplane::mppe::Chain,
+        from: holdfast_dataplane::mppe::Chain,
         until: u64,
     },
     /// A process exits without being killed.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::dice::Dice;
 use super::links::{Lost, Side};
 use super::network::Place;
 use super::node::Death;
+use super::rng::Dice;
 use super::world::{Order, Request, World};
 
 /// A wall clock shows anything between 1970 and the year 2100.

@@ -17,8 +17,8 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
 
 use super::configuration::TUNNEL_SECRET;
-use super::dice::Dice;
 use super::facts::{About, Attempt, CallNumber, Fact, Loss};
+use super::rng::Dice;
 
 /// The subscriber of each LAC that requests outgoing calls.
 const OUTGOING: usize = 3;

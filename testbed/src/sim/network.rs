@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::dice::Dice;
+use super::rng::Dice;
 use super::setup::Weather;
 
 /// A connection between nodes is dropped after this long without traffic.

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::metrics::Metrics;
+use holdfast_telemetry::metrics::Metrics;
 
 use super::facts::Fact;
 use super::panics;

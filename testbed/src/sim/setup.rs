@@ -9,7 +9,7 @@ use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ipnet::Ipv4Net;
 
 use super::Bug;
-use super::dice::Dice;
+use super::rng::Dice;
 
 /// Loss, duplication and reordering rates per mille, and the minimum and maximum delay.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,7 +11,7 @@ use holdfast_host::toolchain::own_profile;
 use super::cargo::transcribe;
 use super::commands::against;
 use super::{Context, Outcome};
-use crate::bench::results::{Document, FORMAT};
+use crate::bench::forwarding::results::{Document, FORMAT};
 use crate::bench::{BY_KERNEL, Kind, quick_cells};
 
 /// Allows for two minutes of measurements on a slow machine.

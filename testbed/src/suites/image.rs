@@ -103,7 +103,7 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
         let made = fs::create_dir(&source).and_then(|()| match place {
             "etc/holdfast" => {
                 let file = source.join("holdfast.toml");
-                fs::write(&file, holdfast::config::starter("secret", "password"))?;
+                fs::write(&file, holdfast_config::starter("secret", "password"))?;
                 fs::set_permissions(&file, Permissions::from_mode(0o600))?;
                 chown(&file, Some(USER), Some(USER))
             }

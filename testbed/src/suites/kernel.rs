@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use holdfast_host::apt::install_missing;
-use holdfast_lab::emulated::Machine;
+use holdfast_lab::qemu_machine::Machine;
 
 use super::cargo::transcribe;
 use super::unit::{self, TestRun};
@@ -22,7 +22,7 @@ const COMPILER: &[(&str, &str)] = &[
 ];
 
 /// The crate whose unit tests run here.
-const CRATE: &str = "node/datapath";
+const CRATE: &str = "node/io";
 const ALL_TESTS: &[&str] = &["io::fast"];
 /// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the host's kernel may be unable to run.
 const QUICK_TESTS: &[&str] = &[

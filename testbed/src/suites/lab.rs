@@ -4,11 +4,11 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::behind::Transfer;
 use holdfast_lab::dialup::{Client, Dialup};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
+use holdfast_lab::tcp_transfer::Transfer;
 use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab};
 
 use super::parallel::{LabTest, run_all};

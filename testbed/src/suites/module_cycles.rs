@@ -7,8 +7,8 @@ use super::purity::{code_of, relative, sources, without_tests};
 
 /// The crates that consist of several separate parts.
 const CRATES: [&str; 5] = [
-    "node/common/src",
-    "node/datapath/src",
+    "node/management/src",
+    "node/io/src",
     "node/runtime/src",
     "node/control/src",
     "node/src",

@@ -31,8 +31,8 @@ const COMMON: [(&str, &str, &[&str]); 2] = [
 const OTHER_TYPES: [(&str, &str); 6] = [
     ("node/aaa/src/accounting/interim.rs", "session.opened_ms"),
     ("node/dataplane/src/table/updates.rs", "route.opened_ms"),
-    ("node/lns/src/repeats.rs", "self.sccrq_hash"),
-    ("node/lns/src/repeats.rs", "earlier.sccrq_hash"),
+    ("node/lns/src/admission/sccrq_duplicates.rs", "self.sccrq_hash"),
+    ("node/lns/src/admission/sccrq_duplicates.rs", "earlier.sccrq_hash"),
     ("node/lns/src/rows.rs", "link.ncps"),
     ("node/src/cli/query.rs", "info.peer_window"),
 ];

@@ -53,11 +53,11 @@ const PURE: &[(&str, &[&str])] = &[
     ("node/runtime/src/table/engine", &[]),
     ("node/control/src/engine", &[]),
     ("node/src/call", &["node/src/call/driver.rs"]),
-    ("node/src/import", &[]),
+    ("node/import/src", &[]),
 ];
 
 /// Directories that may contain `unsafe`.
-const UNSAFE_ALLOWED: &[&str] = &["node/datapath/src/io"];
+const UNSAFE_ALLOWED: &[&str] = &["node/io/src"];
 const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
 
 pub fn run(context: &Context) -> Outcome {

@@ -18,9 +18,9 @@ use super::{Context, Failure, Outcome};
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
 const REAL_TIME: [&str; 5] = [
     "node",
-    "node/common",
+    "node/management",
     "node/control",
-    "node/datapath",
+    "node/io",
     "node/runtime",
 ];
 /// Test programs that use real time wait most of the time, so they get more threads than there are cores.

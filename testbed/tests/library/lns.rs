@@ -6,9 +6,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ppp::{
-    self as ppp, AuthMethod, IpcpConfig, Link, LinkConfig, OpenLink, Output, Transition, Verdict,
-};
+use holdfast_ppp::{AuthMethod, IpcpConfig, Link, LinkConfig, OpenLink, Output, Transition, Verdict};
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, DataHeader, Packet};
 use holdfast_protocol::message::{Cdn, Message};
@@ -302,7 +300,7 @@ impl Lns {
                 self.seed += 1;
                 session.address = Ipv4Addr::from(u32::from(LOCAL) + self.next_address);
                 session.numbered = iccn.sequencing_required;
-                let proxy = (!iccn.proxy.is_empty()).then(|| ppp::Proxy {
+                let proxy = (!iccn.proxy.is_empty()).then(|| holdfast_ppp::Proxy {
                     initial_received: iccn.proxy.initial_received_confreq.clone(),
                     last_sent: iccn.proxy.last_sent_confreq.clone(),
                     last_received: iccn.proxy.last_received_confreq.clone(),
@@ -310,7 +308,7 @@ impl Lns {
                     authen_name: iccn.proxy.authen_name.clone(),
                     authen_challenge: iccn.proxy.authen_challenge.clone(),
                     authen_id: iccn.proxy.authen_id.map(|id| id as u8),
-                    authen_response: iccn.proxy.authen_response.clone().map(ppp::Secret::new),
+                    authen_response: iccn.proxy.authen_response.clone().map(holdfast_ppp::Secret::new),
                 });
                 session.link = Some(Link::start(now, self.config.clone(), proxy.as_ref(), self.seed));
                 self.drive_link(now, id, local);
@@ -361,7 +359,7 @@ impl Lns {
             match output {
                 Output::Frame(frame) => self.send_frame(id, local, &frame),
                 Output::Authenticate { serial, request } => {
-                    let verdict = match request.verify(&ppp::Secret::new(*b"demo")) {
+                    let verdict = match request.verify(&holdfast_ppp::Secret::new(*b"demo")) {
                         Some(accepted) => Verdict::Accept {
                             ipcp: Some(IpcpConfig {
                                 local: LOCAL,

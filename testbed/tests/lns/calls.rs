@@ -3,12 +3,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use holdfast::metrics::{Counter, Limit};
 use holdfast_protocol::iana::error_code;
 use holdfast_protocol::message::{Cdn, Icrq, Message};
 use holdfast_protocol::{CallEnd, SessionId};
+use holdfast_telemetry::metrics::{Counter, Limit};
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlight, Way, World};
 

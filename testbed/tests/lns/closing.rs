@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use holdfast::lns::terminate_cause;
-use holdfast::metrics::Counter;
 use holdfast_cluster::records::TunnelState;
+use holdfast_lns::terminate_cause;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::avp::ResultCode;
+use holdfast_telemetry::metrics::Counter;
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{Impairment, InFlight};
 

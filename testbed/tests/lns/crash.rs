@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use holdfast::lns::entropy::Entropy;
-use holdfast::lns::terminate_cause;
+use holdfast_lns::entropy::Entropy;
+use holdfast_lns::terminate_cause;
 use holdfast_ppp::Cause;
 use holdfast_protocol::avp::ResultCode;
 

@@ -1,8 +1,8 @@
 //! A session ends at its expiry date by the wall clock, independently of its session timeout.
 
-use holdfast::lns::change::Change;
+use holdfast_lns::session_change::Change;
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlight, World};
 

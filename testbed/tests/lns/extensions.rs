@@ -1,13 +1,13 @@
 //! Extension lists of rows, and rows that a node cannot decode.
 
-use holdfast::messages::SessionOrder;
-use holdfast::metrics::Counter;
 use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::{Extension, Undecodable};
 use holdfast_cluster::records::AuditDue;
 use holdfast_protocol::SessionIds;
+use holdfast_runtime::messages::SessionOrder;
+use holdfast_telemetry::metrics::Counter;
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlight, Way, World};
 

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use holdfast::lns::handover::Phase;
-use holdfast::metrics::Counter;
+use holdfast_lns::handover::Phase;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
+use holdfast_telemetry::metrics::Counter;
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlight, World};
 

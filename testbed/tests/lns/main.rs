@@ -2,16 +2,16 @@
 
 mod calls;
 mod closing;
+mod commit_before_reply;
 mod crash;
 mod expiry;
 mod extensions;
-mod gate;
 mod handover;
 mod load;
-mod neighbours;
 mod outgoing;
 mod setup;
 mod speeds;
+mod subscriber_isolation;
 mod world;
 
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast::config::Config;
+use holdfast_config::Config;
 
 use crate::calls::told;
 use crate::seconds;

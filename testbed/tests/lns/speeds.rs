@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_protocol::{SessionId, Speeds};
 
-use crate::gate::online;
+use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{Crash, InFlight, Way, World};
 

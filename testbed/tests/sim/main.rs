@@ -1,5 +1,5 @@
 //! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
 
-mod bills;
+mod billing;
 mod ride_through;
 mod runs;

@@ -1,6 +1,6 @@
 //! Runs with long losses of the quorum.
 
-use holdfast::metrics::Counter;
+use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::sim::{Bug, Run, Setup, run};
 
 fn run_outages(seed: u64, bug: Option<Bug>) -> Run {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::metrics::Counter;
+use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::sim::*;
 
 /// Virtual minutes with faults. Enough for each planted bug to show within its number of seeds.

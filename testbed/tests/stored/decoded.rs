@@ -4,12 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast::lns::kind::{L2tpCall, SessionKind};
-use holdfast::lns::line_rate::{self, LineRate};
-use holdfast::lns::{Now, ending, ethernet, ipsec, mppe, repeats, rows, tunnel, v3};
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{Expiry, PppRow, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
+use holdfast_lns::admission::sccrq_duplicates;
+use holdfast_lns::line_rate::{self, LineRate};
+use holdfast_lns::rows::session_kind::{L2tpCall, SessionKind};
+use holdfast_lns::rows::{ethernet, ipsec, mppe, terminating, v3};
+use holdfast_lns::{Now, rows, tunnel};
 
 /// Appends a line, unless the value is absent or empty.
 macro_rules! show {
@@ -64,7 +66,7 @@ fn tunnel(text: &mut String, row: &TunnelRow) {
         "state": (restored.state, row.initiator(), restored.ns, restored.nr),
         "peer": (rows::peer(row), String::from_utf8_lossy(&restored.peer.host_name), row.peer_tunnel_id),
         "window": restored.peer.receive_window,
-        "request": (!row.dialled).then(|| repeats::Known::of_row(restored.local, row)),
+        "request": (!row.dialled).then(|| sccrq_duplicates::Known::of_row(restored.local, row)),
         "endpoint": tunnel::dialled_endpoint(row).map(|endpoint| endpoint.to_string()),
         "ipsec": ipsec::mode(row),
         "control": v3::control(row),
@@ -78,7 +80,7 @@ fn session(text: &mut String, row: &SessionRow) {
     show!(text,
         "kind": (SessionKind::of(row), L2tpCall::of(row)),
         "state": (row.state(), if row.is_open() { "open" } else { "not open" }),
-        "ending": ending::cause(row),
+        "ending": terminating::cause(row),
         "sequenced": row.sequencing_required.then_some(row.sequence_reserved),
         "pseudowire": wire,
         "cookies": wire.as_ref().map(|wire| [&wire.send, &wire.receive].map(|format| hex(format.cookie.as_bytes()))),

@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
-use holdfast::lns::line_rate::LineRate;
-use holdfast::lns::{ending, ipsec, mppe, rows, tunnel};
 use holdfast_cluster::Table;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_lns::line_rate::LineRate;
+use holdfast_lns::rows::{ipsec, mppe, terminating};
+use holdfast_lns::{rows, tunnel};
 
 /// The archives, and the data directories in each.
 const RECORDINGS: [(&str, &[&str]); 4] = [
@@ -112,9 +113,9 @@ fn rewritten_session(stored: &SessionRow) -> SessionRow {
         return row;
     };
     let opened = before.opened().expect("the session has been open");
-    if let Some(cause) = ending::cause(stored) {
+    if let Some(cause) = terminating::cause(stored) {
         ppp.set_network_protocols(before.network_protocols().cloned());
-        ending::leave_open(&mut row, Some(cause));
+        terminating::leave_open(&mut row, Some(cause));
     } else if stored.is_ethernet() {
         ppp.open_as_ethernet(opened);
     } else if stored.onward.is_some() {

@@ -14,9 +14,13 @@ impl Drain for Tracing {
 
     fn log(&self, record: &Record<'_>, _values: &OwnedKVList) -> Result<(), slog::Never> {
         match record.level() {
-            slog::Level::Critical | slog::Level::Error => tracing::error!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Critical | slog::Level::Error => {
+                tracing::error!(target: LOG_TARGET, "raft: {}", record.msg())
+            }
             slog::Level::Warning => tracing::warn!(target: LOG_TARGET, "raft: {}", record.msg()),
-            slog::Level::Info | slog::Level::Debug => tracing::debug!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Info | slog::Level::Debug => {
+                tracing::debug!(target: LOG_TARGET, "raft: {}", record.msg())
+            }
             slog::Level::Trace => tracing::trace!(target: LOG_TARGET, "raft: {}", record.msg()),
         }
         Ok(())

@@ -9,9 +9,10 @@ use raft::{SnapshotStatus, StateRole};
 use super::{OFFER_TICKS, RaftGroup};
 use crate::ids::NodeId;
 use crate::limits::COMMAND_VERSION;
-use crate::peer::{Envelope, SnapshotPart, SnapshotTaken, envelope::Kind};
+use crate::peer::envelope::Kind;
+use crate::peer::{Envelope, SnapshotPart, SnapshotTaken};
 use crate::replica::consensus::Consensus;
-use crate::replica::transfer::{self, Arrived, Incoming, Outgoing};
+use crate::replica::snapshot_transfer::{self, Arrived, Incoming, Outgoing};
 use crate::replica::{Lineage, ReplicaError};
 
 const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::sending";
@@ -86,11 +87,11 @@ impl RaftGroup {
         }
     }
 
-    fn conclude(&mut self, to: NodeId, progress: transfer::Progress) {
+    fn conclude(&mut self, to: NodeId, progress: snapshot_transfer::Progress) {
         let status = match progress {
-            transfer::Progress::Sending => return,
-            transfer::Progress::Complete => SnapshotStatus::Finish,
-            transfer::Progress::Stuck => SnapshotStatus::Failure,
+            snapshot_transfer::Progress::Sending => return,
+            snapshot_transfer::Progress::Complete => SnapshotStatus::Finish,
+            snapshot_transfer::Progress::Stuck => SnapshotStatus::Failure,
         };
         self.outgoing.remove(&to);
         self.node.report_snapshot(to.get(), status);

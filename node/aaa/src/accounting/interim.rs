@@ -6,9 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_dataplane::split_map::SplitMap;
 use holdfast_protocol::SessionIds;
-
-use crate::dataplane::split_map::SplitMap;
 
 /// Minimum interim interval in seconds. Shorter intervals are raised to it (RFC 2869 §5.16, S-156).
 pub const INTERVAL_MIN_S: u32 = 60;

@@ -8,11 +8,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster::records::{AccountingKind, Onward, PppRow, Prefix, SessionRow, SocketAddress, Traffic};
+use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
+use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::Ipv6Net;
 
 use super::sender::Request;
-use crate::lns::kind::SessionKind;
-use crate::radius::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
 use crate::radius::request::{Content, NasIdentity, SessionFacts, nas_attributes, session_attributes};
 use crate::radius::{Builder, TooLong};
 

@@ -16,7 +16,7 @@
 //! Interim-Updates are not retried. They are dropped while the group is unresponsive, unless no other request
 //! could test the group. An update that is still unsent when the next is due is also dropped.
 //!
-//! A group is marked unresponsive only if it has answered nothing since the request was sent. [`left_out`]
+//! A group is marked unresponsive only if it has answered nothing since the request was sent. [`record_backoff`]
 //! handles a single record that gets no reply while others do.
 //!
 //! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner
@@ -31,12 +31,12 @@ use holdfast_cluster::table::Owed;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
-use self::left_out::LeftOut;
-pub use self::left_out::{LEFT_OUT_MAX, Notice};
+use self::record_backoff::LeftOut;
+pub use self::record_backoff::{LEFT_OUT_MAX, Notice};
 
 mod acknowledgement;
-mod left_out;
 mod outcomes;
+mod record_backoff;
 
 /// Maximum requests in flight to one server group.
 pub const WINDOW: usize = 64;

@@ -5,14 +5,15 @@
 //! unchanged. Rate limits are treated separately, whichever attribute carries them: a Filter-Id with a rate leaves the
 //! filters unchanged, and a Filter-Id with a name leaves the rate limits unchanged.
 
-use super::answer::{ErrorCause, Refusal};
-use super::identify::identifies;
-use super::remainder::Replaced;
-use super::repeats::{is_constant, is_repeatable};
-use crate::attributes::{Action, Service, Session};
-use crate::lns::change::Change;
-use crate::radius::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
-use crate::radius::findings::{Finding, Outcome};
+use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
+use holdfast_config::radius_attributes::{Action, Service, Session};
+use holdfast_lns::session_change::Change;
+
+use super::ack_nak::{ErrorCause, Refusal};
+use super::acl_merge::Replaced;
+use super::immutable_attributes::{is_constant, is_repeatable};
+use super::session_match::identifies;
+use crate::radius::attribute_results::{Finding, Outcome};
 use crate::radius::items::{Item, items};
 use crate::radius::reply::{interim_interval, shorten, take_expiry};
 use crate::radius::service::{self, Context, Wanted};
@@ -33,7 +34,7 @@ pub struct Reading<'a> {
     pub replaced: Replaced,
     /// The outcome of each attribute, except those that only identify the session.
     pub findings: Vec<Finding<'a>>,
-    /// The attributes that [`super::repeats::check`] must still compare with the session.
+    /// The attributes that [`super::immutable_attributes::check`] must still compare with the session.
     pub repeated: Vec<Item<'a>>,
 }
 
@@ -203,9 +204,10 @@ fn with_service(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_config::radius_attributes::dictionary::Code;
+
     use super::*;
     use crate::radius::Builder;
-    use crate::radius::dictionary::Code;
 
     fn ask(
         read: for<'a> fn(&Packet<'a>, Context<'_>) -> Reading<'a>,
@@ -351,7 +353,7 @@ mod tests {
 
     #[test]
     fn an_attribute_that_is_ignored_on_purpose_refuses_nothing() {
-        let settings = crate::config::AttributeSettings {
+        let settings = holdfast_config::AttributeSettings {
             ignored: vec!["Framed-Pool".parse().expect("a name")],
             rates: Vec::new(),
         };

@@ -19,12 +19,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::answer::{self, ErrorCause};
-use crate::config::Secret;
-use crate::config::coa::Policy;
-use crate::lns::ordered::Mark;
+use holdfast_config::Secret;
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
+use holdfast_config::sections::coa::Policy;
+use holdfast_lns::coa_replay::Mark;
+
+use super::ack_nak::{self, ErrorCause};
 use crate::radius::authenticator::has_message_authenticator;
-use crate::radius::dictionary::{Code, attribute};
 use crate::radius::{Packet, verify_request};
 
 /// Maximum requests in the duplicate cache, at about 300 bytes each. Further requests are rejected until
@@ -131,7 +132,7 @@ impl Request {
     }
 
     fn encode(&self, outcome: Result<(), ErrorCause>) -> Option<Vec<u8>> {
-        answer::encode(&self.packet(), outcome, self.secret.expose()).ok()
+        ack_nak::encode(&self.packet(), outcome, self.secret.expose()).ok()
     }
 }
 
@@ -291,7 +292,7 @@ fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, Dropped> {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::coa::Client;
+    use holdfast_config::sections::coa::Client;
     use proptest::prelude::*;
 
     use super::*;

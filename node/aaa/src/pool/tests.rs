@@ -1,12 +1,11 @@
 //! Tests of address allocation and release, in virtual time.
 
-mod change;
+mod reconfiguration;
 
+use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::*;
-use crate::config::AddressConflict;
-use crate::config::{PrefixPoolConfig, Secret, UserPrefixes};
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 

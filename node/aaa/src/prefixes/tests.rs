@@ -1,10 +1,10 @@
 //! Tests of prefix allocation and release, in virtual time.
 
+use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
+use holdfast_lns::subscriber_profile::PrefixAssignment;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::*;
-use crate::config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
-use crate::lns::profile::PrefixAssignment;
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 const ANY: PrefixAssignment = PrefixAssignment::Pool(None);

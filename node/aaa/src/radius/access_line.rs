@@ -2,9 +2,9 @@
 //! the same, but some values are encoded differently.
 
 use holdfast_cluster::records::LineAttribute;
+use holdfast_config::radius_attributes::dictionary::vendor::ADSL_FORUM;
 
 use super::attributes::Builder;
-use super::dictionary::vendor::ADSL_FORUM;
 
 /// Attribute numbers of Access-Loop-Encapsulation and IWF-Session.
 const ENCAPSULATION: u32 = 144;

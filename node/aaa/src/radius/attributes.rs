@@ -2,10 +2,10 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use ipnet::Ipv6Net;
 
 use super::authenticator;
-use super::dictionary::{Code, attribute};
 use super::error::{TooLong, WrongValue};
 use super::packet::{ATTRIBUTE_HEADER, HEADER, LONGEST};
 

@@ -4,13 +4,13 @@
 //! RADIUS offers only MD5 and HMAC-MD5. On an untrusted network, use RADIUS over TLS.
 
 use hmac::{Hmac, KeyInit, Mac};
+use holdfast_config::radius_attributes::dictionary::vendor::{MICROSOFT, microsoft};
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::attributes::Attribute;
-use super::dictionary::vendor::{MICROSOFT, microsoft};
-use super::dictionary::{Code, attribute};
 use super::error::Unverified;
 use super::packet::{HEADER, Packet};
 

@@ -1,22 +1,22 @@
 //! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads
 //! it for a login.
 
-use crate::lns::mppe;
+use holdfast_config::Config;
+use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
+use holdfast_config::radius_attributes::{Action, Network, Service};
+use holdfast_config::values::networks::{self, Own};
+use holdfast_lns::rows::mppe;
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile};
 use holdfast_ppp::mppe::Mode;
+use holdfast_telemetry::names;
 use serde::Serialize;
 
-use super::dictionary::vendor::{ERX, MICROSOFT, microsoft};
-use super::dictionary::{Code, attribute};
-use super::findings::{Finding, Outcome};
+use super::attribute_results::{Finding, Outcome};
 use super::items::{Item, items};
 use super::packet::Packet;
 use super::reply::{self, Asked, Decision};
-use crate::attributes::{Action, Network, Service};
-use crate::config::Config;
-use crate::config::networks::{self, Own};
-use crate::lns::profile::{Assignment, PrefixAssignment, Profile};
-use crate::login;
-use crate::names;
+use crate::login_defaults;
 
 /// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key, ERX-Tunnel-Password and so on.
 const SECRET: [(Option<u32>, u8); 7] = [
@@ -170,7 +170,7 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
-        login::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
+        login_defaults::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
         networks::check(&profile, &Own::of(config)).map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::attributes::AttributeName;
+use holdfast_config::radius_attributes::AttributeName;
 
 /// Why a datagram is not a valid RADIUS packet (RFC 2865 §3, §5). It must be dropped without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,12 +3,13 @@
 //! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface commands.
 //! Each becomes a separate item, so that no part of a packet is overlooked.
 
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
+use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
+use holdfast_config::radius_attributes::{Action, AttributeName, Unsupported};
+
 use super::attributes::Attribute;
-use super::dictionary::attribute;
-use super::dictionary::vendor::{CISCO, cisco};
 use super::packet::{ATTRIBUTE_HEADER, Packet};
-use crate::attributes::table::{self, INTERFACE_CONFIG};
-use crate::attributes::{Action, AttributeName, Unsupported};
 
 const UNKNOWN: &str = "Holdfast does not use this attribute";
 const UNKNOWN_RESTRICTION: &str =

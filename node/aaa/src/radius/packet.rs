@@ -7,8 +7,9 @@
 //! |  Attributes: type (1), length (1, both included), value ...
 //! ```
 
+use holdfast_config::radius_attributes::dictionary::Code;
+
 use super::attributes::Attribute;
-use super::dictionary::Code;
 use super::error::Malformed;
 
 /// Header length in octets, which is also the minimum packet length.

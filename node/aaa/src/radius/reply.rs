@@ -1,28 +1,28 @@
 //! Converts an Access-Accept or Access-Reject into a [`Profile`] or a rejection, and records the outcome of
 //! each attribute.
 //!
-//! [`crate::attributes::table`] decides what each attribute does. An attribute that restricts the subscriber
+//! [`holdfast_config::radius_attributes::table`] decides what each attribute does. An attribute that restricts the subscriber
 //! and cannot be applied rejects the login. Any other attribute that has no effect is reported.
 
+pub(crate) mod addresses;
 pub(crate) mod mppe;
 mod ms_chap;
-pub(crate) mod network;
 mod routes;
 mod switching;
 
-use holdfast_common::dates::{self, Zone};
+use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
+use holdfast_config::radius_attributes::{Action, Session};
+use holdfast_lns::subscriber_profile::Profile;
+use holdfast_telemetry::dates::{self, Zone};
 
-use self::network::Network;
+use self::addresses::Network;
+use super::attribute_results::{Finding, Outcome};
 use super::attributes::Attribute;
-use super::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
 use super::error::WrongValue;
-use super::findings::{Finding, Outcome};
 use super::items::{Item, items};
 use super::packet::Packet;
 use super::service::{self, Context};
 use super::unsupported::{self, PART_OF_VOLUME};
-use crate::attributes::{Action, Session};
-use crate::lns::profile::Profile;
 use crate::policy::UnknownPolicy;
 
 /// The shortest interim interval, seconds (RFC 2869 §5.16); a shorter one is raised to it.

@@ -4,19 +4,18 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_ppp::{AuthRequest, Credential, Secret};
-use holdfast_protocol::TunnelId;
-
-use super::access_line;
-use super::attributes::Builder;
-use super::authenticator;
-use super::dictionary::vendor::{self, microsoft};
-use super::dictionary::{
+use holdfast_config::Config;
+use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
+use holdfast_config::radius_attributes::dictionary::{
     Code, FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, TUNNEL_MEDIUM_IPV4, TUNNEL_MEDIUM_IPV6,
     TUNNEL_TYPE_L2TP, attribute, service_type,
 };
+use holdfast_ppp::{AuthRequest, Credential, Secret};
+use holdfast_protocol::TunnelId;
+
+use super::attributes::Builder;
 use super::error::TooLong;
-use crate::config::Config;
+use super::{access_line, authenticator};
 
 /// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
 const NO_TAG: u8 = 0;

@@ -1,22 +1,22 @@
 //! Parses the rate limits, policies and filters in an Access-Accept or a CoA-Request.
 
-mod access;
+mod acls;
 mod rates;
 
 use std::sync::LazyLock;
 
-use holdfast_common::dates::WallTime;
+use holdfast_config::AttributeSettings;
+use holdfast_config::radius_attributes::{Action, Direction, Service as Kind};
+use holdfast_lns::subscriber_profile::Service;
+use holdfast_telemetry::dates::WallTime;
 
-use self::access::Access;
+use self::acls::Access;
 use self::rates::{Rates, Source};
-use super::findings::{Finding, Outcome};
+use super::attribute_results::{Finding, Outcome};
 use super::items::Item;
-use super::rate::{self, KILO, Limit};
+use super::rate_formats::{self, KILO, Limit};
 use crate::Policies;
-use crate::attributes::{Action, Direction, Service as Kind};
-use crate::config::AttributeSettings;
 use crate::filters::Scope;
-use crate::lns::profile::Service;
 use crate::policy::UnknownPolicy;
 
 /// The policy that `throttle=yes` selects; the importer for l2tpns writes it.
@@ -148,23 +148,23 @@ impl<'c> Draft<'c> {
             }
             Some(Kind::Rate(..) | Kind::PeakRate(_) | Kind::ZteRate(_) | Kind::AscendDataRate) => None,
             Some(_) if text.is_some_and(|text| self.context.policies.knows(text)) => return None,
-            Some(Kind::FilterId) if !text.is_some_and(rate::is_rate_like) => return None,
+            Some(Kind::FilterId) if !text.is_some_and(rate_formats::is_rate_like) => return None,
             Some(_) => text,
             // An attribute such as Class can occur several times, so use only values that look like a rate.
             None if matches!(item.action, Action::Session(_)) => {
-                Some(text.filter(|text| rate::is_rate_like(text))?)
+                Some(text.filter(|text| rate_formats::is_rate_like(text))?)
             }
             // A four-byte value of an unknown attribute is an integer, unless it looks like a rate in text
             // form.
-            None => text.filter(|text| item.value.u32().is_err() || rate::is_rate_like(text)),
+            None => text.filter(|text| item.value.u32().is_err() || rate_formats::is_rate_like(text)),
         };
         self.rates.source.is_configured = true;
         let taken = configured.try_for_each(|rate| {
             let [down, up] = match text {
                 Some(text) if kind == Some(Kind::MikrotikRate) => {
-                    rate::pair(text, rate.unit).map(|[up, down]| [down, up])?
+                    rate_formats::pair(text, rate.unit).map(|[up, down]| [down, up])?
                 }
-                Some(text) => rate::pair(text, rate.unit)?,
+                Some(text) => rate_formats::pair(text, rate.unit)?,
                 None => [Limit::new(integer(item)?, rate.unit)?; 2],
             };
             let both = [(Direction::Down, down), (Direction::Up, up)].into_iter();
@@ -181,21 +181,21 @@ impl<'c> Draft<'c> {
         match kind {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
             Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
-            Kind::ZteRate(direction) => self.rates.set(direction, rate::zte(integer(item)?)?),
-            Kind::MpdLimit => self.rates.add_cisco(rate::mpd_limit(text(item)?)?),
+            Kind::ZteRate(direction) => self.rates.set(direction, rate_formats::zte(integer(item)?)?),
+            Kind::MpdLimit => self.rates.add_cisco(rate_formats::mpd_limit(text(item)?)?),
             Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
-                rate if rate::is_rate_like(rate) && !policies.knows(rate) => {
+                rate if rate_formats::is_rate_like(rate) && !policies.knows(rate) => {
                     self.rates.set_all(
                         [Direction::Down, Direction::Up]
                             .into_iter()
-                            .zip(rate::pair(rate, KILO)?),
+                            .zip(rate_formats::pair(rate, KILO)?),
                     );
                 }
                 // accel-ppp reads Cisco's commands in any attribute.
                 commands if commands.contains("rate-limit ") && !policies.knows(commands) => {
                     for arguments in commands.split("rate-limit ").skip(1) {
-                        self.rates.add_cisco(rate::rate_limit(arguments)?);
+                        self.rates.add_cisco(rate_formats::rate_limit(arguments)?);
                     }
                 }
                 name => return self.filter(name, Scope::ALL),
@@ -205,7 +205,7 @@ impl<'c> Draft<'c> {
                 rate => self.rates.set_all(
                     [Direction::Up, Direction::Down]
                         .into_iter()
-                        .zip(rate::pair(rate, 1)?),
+                        .zip(rate_formats::pair(rate, 1)?),
                 ),
             },
             Kind::Throttle => match text(item)? {
@@ -214,14 +214,14 @@ impl<'c> Draft<'c> {
                 rate => self.rates.set_all(
                     [Direction::Down, Direction::Up]
                         .into_iter()
-                        .zip(rate::pair(rate, KILO)?),
+                        .zip(rate_formats::pair(rate, KILO)?),
                 ),
             },
-            Kind::RateLimit => self.rates.add_cisco(rate::rate_limit(text(item)?)?),
-            Kind::TrafficShape => self.rates.add_cisco(rate::traffic_shape(text(item)?)?),
+            Kind::RateLimit => self.rates.add_cisco(rate_formats::rate_limit(text(item)?)?),
+            Kind::TrafficShape => self.rates.add_cisco(rate_formats::traffic_shape(text(item)?)?),
             Kind::QosClass(direction) => return self.qos_class(item, direction),
             Kind::AccountInfo => match text(item)?.split_at_checked(1) {
-                Some(("Q", rates)) => self.rates.set_all(rate::account_info(rates)?),
+                Some(("Q", rates)) => self.rates.set_all(rate_formats::account_info(rates)?),
                 // A user name and a password may follow the name of the service.
                 Some(("A", service)) => {
                     return self.filter(service.split(';').next().unwrap_or_default(), Scope::ALL);
@@ -234,7 +234,7 @@ impl<'c> Draft<'c> {
             Kind::OptionalFilter => return self.optional_filters(item),
             Kind::FilterRules => self.access.add_filter_rule(place, item.value.value),
             Kind::Acl(direction, family) => match text(item)? {
-                entry if super::access_list::is_entry(entry) => {
+                entry if super::cisco_acl::is_entry(entry) => {
                     self.access
                         .add_entry(place, (direction, family), item.sequence, entry)?;
                 }
@@ -243,7 +243,7 @@ impl<'c> Draft<'c> {
             Kind::AccessGroup(family) => {
                 const WRONG: &str = "must be followed by the name of an access list, and in or out";
                 let (name, direction) = text(item)?.rsplit_once([' ', '\t']).ok_or(WRONG)?;
-                let direction = rate::cisco_direction(direction).ok_or(WRONG)?;
+                let direction = rate_formats::cisco_direction(direction).ok_or(WRONG)?;
                 return self.filter(name.trim(), Scope::of(direction, family));
             }
         }
@@ -288,7 +288,7 @@ impl<'c> Draft<'c> {
         let [direction, name] = arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
             return Err(WRONG);
         };
-        let direction = rate::cisco_direction(direction).ok_or(WRONG)?;
+        let direction = rate_formats::cisco_direction(direction).ok_or(WRONG)?;
         match name.parse() {
             Ok(kilobits) if !self.context.policies.knows(name) => {
                 self.rates.set(direction, Limit::new(kilobits, KILO)?);
@@ -311,7 +311,8 @@ impl<'c> Draft<'c> {
             .rates
             .iter()
             .find(|rate| rate.name == item.name);
-        let Some(limit) = rate::qos_class(text, direction, configured.map_or(1, |rate| rate.unit))? else {
+        let Some(limit) = rate_formats::qos_class(text, direction, configured.map_or(1, |rate| rate.unit))?
+        else {
             return Ok(Outcome::Ignored("only shape() and police() have an effect"));
         };
         self.rates.add_cisco(limit);

@@ -1,9 +1,10 @@
 //! Decides whether the value of an unsupported attribute really restricts the subscriber.
 
-use super::dictionary::vendor::ERX;
-use super::findings::{Finding, Outcome};
+use holdfast_config::radius_attributes::dictionary::vendor::ERX;
+use holdfast_config::radius_attributes::{Action, Unsupported};
+
+use super::attribute_results::{Finding, Outcome};
 use super::items::Item;
-use crate::attributes::{Action, Unsupported};
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
 pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";

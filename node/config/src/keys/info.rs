@@ -81,7 +81,7 @@ impl KeyInfo {
     pub fn range(&self) -> Option<[String; 2]> {
         match self.kind {
             Kind::Number(low, high) => Some([low.to_string(), high.to_string()]),
-            Kind::Duration(low, high) => Some([low, high].map(crate::duration::format)),
+            Kind::Duration(low, high) => Some([low, high].map(crate::values::duration::format)),
             _ => None,
         }
     }

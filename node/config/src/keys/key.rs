@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::{Change, Declaration, KeyInfo, Kind, Missing, Visitor};
 use crate::Secret;
-use crate::read::{MISSING, Scalar, Section};
+use crate::load::read::{MISSING, Scalar, Section};
 use crate::values::Name;
 
 /// The type of a declared field.
@@ -82,7 +82,8 @@ where
 /// A duration with a unit, in this range.
 pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
     let kind = Kind::Duration(*range.start(), *range.end());
-    Key::new(kind, move |s, key| s.duration(key, range.clone())).shown(|time| crate::duration::format(*time))
+    Key::new(kind, move |s, key| s.duration(key, range.clone()))
+        .shown(|time| crate::values::duration::format(*time))
 }
 
 /// A duration that is written as a number of seconds, in this range.

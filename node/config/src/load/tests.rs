@@ -3,7 +3,8 @@
 use std::fs::File;
 
 use super::*;
-use crate::{least, pem};
+use crate::test_config;
+use crate::values::pem;
 
 #[test]
 fn a_file_above_the_limit_is_refused_and_so_is_one_without_end() {
@@ -30,7 +31,7 @@ fn conflicts_are_found_with_their_lines_among_many_entries() {
         .collect();
     text += &user("inside", "2001:db8:10:100::/56");
     text += &user("around", "2001:db8:20::/44");
-    let Err(LoadError::Mistakes(mistakes)) = least::parse(&text) else {
+    let Err(LoadError::Mistakes(mistakes)) = test_config::parse(&text) else {
         panic!("the overlaps are not reported");
     };
     let found: Vec<String> = mistakes.iter().map(ToString::to_string).collect();

@@ -4,12 +4,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_common::dates::{self, Zone};
+use holdfast_io::clock;
+use holdfast_runtime::radius_sockets::Radius;
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::dates::{self, Zone};
 
 use crate::engine::{Clock, SharedState};
-use crate::io::clock;
-use crate::io::radius::Radius;
-use crate::table::Common;
 
 /// The handles to all parts of a running node: the runtime, the engines' state and the RADIUS client.
 /// Dereferences to [`Common`].

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use actix::prelude::*;
 use holdfast_protocol::SessionIds;
 
-use super::shell::Shell;
+use super::output_executor::Shell;
 use crate::engine::{Mail, Output, SessionEngine, SessionInput};
 
 /// PPP control frames that may wait for one session. More are dropped, and the peer retransmits them.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::prelude::*;
+use holdfast_io::{Inbound, Pulse, clock};
+use holdfast_runtime::messages::{ShardInput, ShardSender};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
 use super::context::Shared;
-use super::shell::Shell;
+use super::output_executor::Shell;
 use crate::engine::ShardEngine;
-use crate::io::{Inbound, Pulse, clock};
-use crate::messages::{ShardInput, ShardSender};
 
 /// Packets that are handled before the other actors get a turn.
 const PACKETS_PER_TURN: usize = 256;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use actix::prelude::*;
 use holdfast_protocol::TunnelId;
 
-use super::shell::Shell;
+use super::output_executor::Shell;
 use crate::engine::{Mail, Output, TunnelEngine, TunnelInput};
 
 /// Control messages that may wait for one tunnel. More are dropped, and the peer retransmits them.

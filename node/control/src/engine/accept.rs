@@ -8,31 +8,31 @@ use std::time::Duration;
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_config::{Config, LacConfig, Version};
+use holdfast_dataplane::header;
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_io::Inbound;
+use holdfast_lns::admission::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
+use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey, Repeat};
+use holdfast_lns::admission::sccrq_queue::Waiter;
+use holdfast_lns::admission::{Admission, Judgement, OverCap};
+use holdfast_lns::reason;
+use holdfast_lns::rows::ipsec::note_mode;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{bearer, stop_result};
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
+use holdfast_runtime::messages::{ShardInput, TunnelOrder};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ended_calls::{Event, TurnedAway};
+use holdfast_runtime::table::indexes::directory::TunnelReservation;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::throttled;
 
-use super::{Output, ShardContext, SharedState, ipsec, relay, traced, v3};
-use crate::config::{self, Config, LacConfig, Version};
-use crate::dataplane::header;
-use crate::dataplane::ipsec::Mode;
-use crate::io::Inbound;
-use crate::lns::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
-use crate::lns::admission::{Admission, Judgement, OverCap};
-use crate::lns::ipsec::note_mode;
-use crate::lns::reason;
-use crate::lns::repeats::{Known, PeerKey, Repeat};
-use crate::lns::waiting::Waiter;
-use crate::logging::Escaped;
-use crate::messages::{ShardInput, TunnelOrder};
-use crate::metrics::{Counter, Limit};
-use crate::table::ReplyTo;
-use crate::table::directory::TunnelReservation;
-use crate::table::over::{Event, TurnedAway};
-use crate::throttled;
+use super::{Output, ShardContext, SharedState, ipsec, owner_relay, trace_events, v3};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
 
@@ -56,7 +56,7 @@ pub const CONTROL_WAITING_MAX: usize = 256;
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
-    traced::note_first(shared, from, to, true, datagram);
+    trace_events::note_first(shared, from, to, true, datagram);
     if !shared.config.load().may_be_lac(from.ip()) {
         return refuse_stranger(shard, from, to, datagram);
     }
@@ -193,7 +193,7 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
             shared.metrics.hit(Limit::Tunnels);
             shared.metrics.hit(Limit::TunnelIds);
         } else {
-            relay::sccrq(shard, from, to, datagram);
+            owner_relay::sccrq(shard, from, to, datagram);
         }
         return false;
     };
@@ -381,7 +381,7 @@ fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: Socke
             tunnel: tunnel.get(),
             datagram,
         };
-        relay::away(shard, tunnel, packet);
+        owner_relay::away(shard, tunnel, packet);
     }
 }
 
@@ -489,7 +489,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 }
                 _ => "",
             };
-            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = crate::support::words::result(&refusal.result), "SCCRQ refused{remedy}");
+            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = holdfast_management::support::disconnect_reasons::result(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
             turned_away(&shard.shared, from, b"", Vec::new(), reason);
@@ -519,7 +519,7 @@ pub fn turned_away(
 }
 
 fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {
-    traced::note_first(&shard.shared, from, to, false, &refusal.octets);
+    trace_events::note_first(&shard.shared, from, to, false, &refusal.octets);
     // The refusal is sent once. A LAC that misses it retransmits its SCCRQ.
     shard.emit(Output::Control {
         tunnel: None,
@@ -544,7 +544,7 @@ fn profile(shared: &SharedState, lac: &LacConfig, from: SocketAddr) -> LacProfil
     }
 }
 
-pub(super) fn protocol_secret(secret: &config::Secret) -> holdfast_protocol::Secret {
+pub(super) fn protocol_secret(secret: &holdfast_config::Secret) -> holdfast_protocol::Secret {
     holdfast_protocol::Secret::new(secret.expose())
 }
 
@@ -590,19 +590,19 @@ pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
             .unwrap_or(config.ppp.accept_proxy),
         ..LinkConfig::default()
     };
-    let for_mppe = lac.filter(|lac| lac.mppe != config::Mppe::Off);
+    let for_mppe = lac.filter(|lac| lac.mppe != holdfast_config::Mppe::Off);
     Arc::new(
         for_mppe
-            .and_then(|_| crate::lns::session::preferring_ms_chap(&link))
+            .and_then(|_| holdfast_lns::session::preferring_ms_chap(&link))
             .unwrap_or(link),
     )
 }
 
-const fn auth_method(method: config::AuthMethod) -> AuthMethod {
+const fn auth_method(method: holdfast_config::AuthMethod) -> AuthMethod {
     match method {
-        config::AuthMethod::Pap => AuthMethod::Pap,
-        config::AuthMethod::ChapMd5 => AuthMethod::ChapMd5,
-        config::AuthMethod::MsChapV2 => AuthMethod::MsChapV2,
+        holdfast_config::AuthMethod::Pap => AuthMethod::Pap,
+        holdfast_config::AuthMethod::ChapMd5 => AuthMethod::ChapMd5,
+        holdfast_config::AuthMethod::MsChapV2 => AuthMethod::MsChapV2,
     }
 }
 

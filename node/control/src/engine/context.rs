@@ -5,19 +5,19 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_lns::Now;
+use holdfast_lns::early_frames::EarlyFrames;
+use holdfast_lns::entropy::Entropy;
+use holdfast_lns::timers::TimerTable;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::pseudowires::Pseudowires;
+use super::restore_pacing::Takeover;
 use super::ride_through::RideThrough;
+use super::setup_pacing::Starts;
 use super::sites::Sites;
-use super::starts::Starts;
-use super::takeover::Takeover;
-use super::{Mail, Output, SessionInput, ShardEngine, SharedState, TunnelInput, relay, session};
-use crate::lns::Now;
-use crate::lns::early_frames::EarlyFrames;
-use crate::lns::entropy::Entropy;
-use crate::lns::timers::TimerTable;
+use super::{Mail, Output, SessionInput, ShardEngine, SharedState, TunnelInput, owner_relay, session};
 
 /// The capacity that the output queue keeps after a burst, such as a failover.
 const OUTPUTS_KEPT: usize = 1_024;
@@ -55,7 +55,7 @@ pub struct ShardContext {
     /// When this process took over each group from another node.
     pub(super) taken: RefCell<HashMap<Group, Now>>,
     /// Packets that wait for their group to get an owner.
-    pub(super) held: relay::Held,
+    pub(super) held: owner_relay::Held,
     /// How long the table last took to accept a change of a tunnel of this shard.
     pub(super) table_took: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.

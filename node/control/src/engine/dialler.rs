@@ -9,22 +9,23 @@ use std::sync::MutexGuard;
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
+use holdfast_config::Config;
+use holdfast_lns::dialling::endpoint_health::{Destination, Endpoints, Offer};
+use holdfast_lns::reason;
+use holdfast_lns::rows::ethernet::static_tunnel;
+use holdfast_lns::rows::ipsec::note_mode;
+use holdfast_lns::switching::relayed_avps;
+use holdfast_lns::tunnel::{first_row, note_endpoint};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
 
 use super::{ShardContext, SharedState, accept, ipsec, v3};
-use crate::config::Config;
-use crate::lns::endpoints::{Destination, Endpoints, Offer};
-use crate::lns::ethernet::static_tunnel;
-use crate::lns::ipsec::note_mode;
-use crate::lns::tunnel::{first_row, note_endpoint};
-use crate::lns::{passing, reason};
-use crate::logging::Escaped;
-use crate::metrics::Counter;
-use crate::table::ReplyTo;
-use crate::throttled;
 pub use dns::{cached, handle_lookup, resolve};
 use target::Sharing;
 pub use target::Target;
@@ -228,7 +229,7 @@ pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: Socke
     let facts = shared.directory.tunnel(tunnel);
     let is_v3 = facts.as_ref().is_some_and(|facts| facts.is_v3);
     let endpoint = facts.map_or(peer, |facts| facts.dialled_address());
-    let cause = passing::tunnel_end(closed);
+    let cause = relayed_avps::tunnel_end(closed);
     let is_late = |result: &ResultCode| result.text == NOT_IN_TIME.as_bytes();
     let is_wished = |result: &ResultCode| {
         [stop_result::GENERAL_REQUEST, stop_result::SHUTTING_DOWN].contains(&result.result)

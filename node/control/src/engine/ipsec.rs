@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use holdfast_cluster::limits::{EVEN_SHARES_FROM, IPSEC_FROM};
+use holdfast_config::Config;
+use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::Group;
+use holdfast_runtime::table::forwarding::ipsec_holder::{HOLDER_GROUP, tiers};
 
 use super::SharedState;
-use crate::config::Config;
-use crate::dataplane::ipsec::Mode;
-use crate::table::ipsec_holder::{HOLDER_GROUP, tiers};
 
 /// Why a LAC's tunnel is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_aaa::radius::client::Ask;
+use holdfast_io::PppRoute;
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::radius_sockets::Taker;
 
 use super::{SessionInput, TunnelInput};
-use crate::aaa::radius::client::Ask;
-use crate::io::PppRoute;
-use crate::io::radius::Taker;
 
 /// An input for a tunnel or a session of the same shard.
 #[derive(Debug)]

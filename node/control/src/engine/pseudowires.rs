@@ -13,17 +13,17 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_config::{Config, PseudowireConfig, Signalling};
+use holdfast_dataplane::header;
+use holdfast_lns::dialling::redial_backoff::Patience;
+use holdfast_lns::rows::ethernet::{self, STATIC_PREFIX};
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
 use super::dialler::{self, Target};
 use super::sites::{is_here, is_looked_after_by};
 use super::{ShardContext, SharedState, v3};
-use crate::config::{Config, PseudowireConfig, Signalling};
-use crate::dataplane::header;
-use crate::lns::ethernet::{self, STATIC_PREFIX};
-use crate::lns::patience::Patience;
-use crate::messages::TunnelOrder;
-use crate::table::directory::TunnelFacts;
 pub(super) use policy::ConfiguredCircuits;
 use policy::{circuit, lac_of, refusal};
 

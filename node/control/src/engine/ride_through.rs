@@ -1,4 +1,4 @@
-//! A shard's part of [ride-through](crate::lns::ride_through): it acknowledges control messages of any tunnel without the
+//! A shard's part of [ride-through](holdfast_lns::ride_through): it acknowledges control messages of any tunnel without the
 //! session table's thread, and pauses its own tunnels meanwhile.
 
 use std::collections::HashMap;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
+use holdfast_io::Inbound;
+use holdfast_lns::ride_through::decision::{Decision, Mode};
+use holdfast_lns::ride_through::responder::{Responder, Unanswered};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Acknowledger, TunnelId};
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_telemetry::metrics::{Counter, Limit};
 
-use super::{Output, ShardContext, SharedState, TimerKey, traced, v3};
-use crate::io::Inbound;
-use crate::lns::ride_through::decision::{Decision, Mode};
-use crate::lns::ride_through::responder::{Responder, Unanswered};
-use crate::metrics::{Counter, Limit};
-use crate::table::directory::TunnelFacts;
+use super::{Output, ShardContext, SharedState, TimerKey, trace_events, v3};
 
 /// Messages of one tunnel that are acknowledged per second. The peer retransmits the others.
 pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
@@ -119,7 +119,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     }
     *sent += 1;
     shared.metrics.count(Counter::RideThroughDiscarded);
-    traced::discarded(shared, tunnel, datagram);
+    trace_events::discarded(shared, tunnel, datagram);
     for datagram in replies {
         let (local, peer) = (facts.local, facts.peer);
         shard.emit(Output::Control {

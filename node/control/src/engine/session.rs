@@ -5,38 +5,40 @@
 
 mod expiry;
 mod login;
-mod onward;
+mod next_lns_search;
 mod restore;
-mod search;
+mod switching;
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_aaa::radius::client::Discarded;
 use holdfast_cluster::records::SessionRow;
+use holdfast_dataplane::{SessionShared, TunnelShared, path_mtu};
+use holdfast_lns::admission::login_throttle::Call;
+use holdfast_lns::rows::mppe;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::session::{Command, Session};
+use holdfast_lns::tunnel::SessionRequest;
+use holdfast_lns::{Now, reason};
+use holdfast_management::support::disconnect_reasons;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Cause;
 use holdfast_protocol::message::Proxy;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::table::online_log;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::throttled;
 
 use self::login::Login;
-use self::onward::Onwards;
-use super::starts::Start;
+use self::switching::Onwards;
+use super::login::{authorization, prefixes, subscriber_redial};
+use super::setup_pacing::Start;
 use super::supervision::{PanicHistory, contain};
-use super::traced::{Said, Traced};
-use super::{Output, ShardContext, TimerKey, TunnelInput, prefixes, redial, sites, subscriber};
-use crate::aaa::radius::client::Discarded;
-use crate::dataplane::{SessionShared, TunnelShared, path};
-use crate::lns::kind::SessionKind;
-use crate::lns::redials::Call;
-use crate::lns::session::{Command, Session};
-use crate::lns::tunnel::SessionRequest;
-use crate::lns::{Now, mppe, reason};
-use crate::messages::SessionOrder;
-use crate::metrics::{Counter, Limit};
-use crate::support::words;
-use crate::table::online;
-use crate::throttled;
+use super::trace_events::{Said, Traced};
+use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::session";
 
@@ -172,7 +174,7 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
     shard.starts.borrow_mut().take((tunnel, session));
     shard.starts.borrow_mut().finish((tunnel, session));
     shard.emit(Output::StopSession((tunnel, session)));
-    subscriber::release(&shard.shared, tunnel, session);
+    authorization::release(&shard.shared, tunnel, session);
 }
 
 /// Sends a frame to a subscriber. In a cluster, only an owner that has a lease may send.
@@ -305,9 +307,12 @@ impl SessionEngine {
 
     /// The largest packet for the subscriber that this node may send, regardless of the subscriber's MRU.
     fn carried(&self) -> u16 {
-        let room = self.path.as_ref().map_or(path::UNLIMITED, |(tunnel, overhead)| {
-            path::room(tunnel.path_mtu(), *overhead)
-        });
+        let room = self
+            .path
+            .as_ref()
+            .map_or(path_mtu::UNLIMITED, |(tunnel, overhead)| {
+                path_mtu::room(tunnel.path_mtu(), *overhead)
+            });
         room.min(self.shard.shared.config.load().ppp.mtu)
     }
 
@@ -365,14 +370,14 @@ impl SessionEngine {
                 send(&self.shard, self.ids(), frame);
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
-            Command::StillThere => redial::tell_all(&self.shard.shared, self.ids()),
+            Command::StillThere => subscriber_redial::tell_all(&self.shard.shared, self.ids()),
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
             Command::Ended(cause) => {
                 let reason = self.core.as_ref().map(|core| core.reason(cause));
                 let reason = reason.unwrap_or_default();
-                if words::is_of_mppe(reason.why(), &reason.detail) {
+                if disconnect_reasons::is_of_mppe(reason.why(), &reason.detail) {
                     self.shard.shared.metrics.count(Counter::MppeFailed);
                 }
                 self.trace(|| Said::over(&reason));
@@ -388,7 +393,7 @@ impl SessionEngine {
                     of self.shard.shared.lac(self.tunnel) => warn,
                     target: LOG_TARGET,
                     "no IPv6: the session's MTU is {mtu} bytes, and IPv6 requires at least {}",
-                    crate::lns::ipv6::MIN_MTU
+                    holdfast_lns::ipv6::MIN_MTU
                 );
             }
         }
@@ -410,7 +415,7 @@ impl SessionEngine {
             SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
                 let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
                 let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-                online::log_online(self.tunnel, lac, core.row());
+                online_log::log_online(self.tunnel, lac, core.row());
             }
         }
     }
@@ -458,7 +463,7 @@ impl SessionEngine {
             _ => {}
         }
         let reason = reason::of_link(cause);
-        tracing::debug!(target: LOG_TARGET, "PPP ended: {}", words::cause(reason.why(), &reason.detail));
+        tracing::debug!(target: LOG_TARGET, "PPP ended: {}", disconnect_reasons::cause(reason.why(), &reason.detail));
     }
 
     fn ids(&self) -> SessionIds {

@@ -8,20 +8,22 @@ use std::time::Duration;
 use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Refusal, Table};
+use holdfast_dataplane::probe;
+use holdfast_io::Inbound;
+use holdfast_io::inbound::is_terminate_request;
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
+use holdfast_runtime::members::relay_codec;
+use holdfast_runtime::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_telemetry::metrics::Counter;
 
-use super::stale::StalePackets;
-use super::{Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput};
-use super::{accept, pseudowires, relay, ride_through, session, sites, tunnel};
-use crate::dataplane::probe;
-use crate::io::Inbound;
-use crate::io::inbound::is_terminate_request;
-use crate::lns::kind::SessionKind;
-use crate::members::relayed;
-use crate::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
-use crate::metrics::Counter;
-use crate::table::ReplyTo;
+use super::stale_packets::StalePackets;
+use super::{
+    Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput, accept, owner_relay,
+    pseudowires, ride_through, session, sites, tunnel,
+};
 
 const LOG_TARGET: &str = "holdfast::actors::shard";
 
@@ -77,7 +79,7 @@ impl ShardEngine {
         ride_through::follow(context);
         tunnel::start_due(context);
         session::start_due(context, now);
-        relay::expire(context);
+        owner_relay::expire(context);
         accept::make_room(context);
         accept::serve_waiting(context);
         sites::look(context);
@@ -180,16 +182,16 @@ impl ShardEngine {
     fn route(&self, packet: Inbound) {
         match packet {
             Inbound::Relayed { epoch, message } => {
-                if let Some(packet) = relay::taken_in(&self.context, epoch, *message) {
+                if let Some(packet) = owner_relay::taken_in(&self.context, epoch, *message) {
                     self.deliver(packet, true);
                 }
             }
-            packet => match relayed::tunnel_of(&packet) {
+            packet => match relay_codec::tunnel_of(&packet) {
                 Some(tunnel) if !self.context.shared.table.published().owns(tunnel) => {
-                    relay::away(&self.context, tunnel, packet);
+                    owner_relay::away(&self.context, tunnel, packet);
                 }
-                Some(tunnel) if relay::is_for_next_owner(&self.context, tunnel, &packet) => {
-                    relay::keep_for_next_owner(&self.context, tunnel, packet);
+                Some(tunnel) if owner_relay::is_for_next_owner(&self.context, tunnel, &packet) => {
+                    owner_relay::keep_for_next_owner(&self.context, tunnel, packet);
                 }
                 _ => self.deliver(packet, false),
             },
@@ -342,13 +344,13 @@ impl ShardEngine {
                 session,
                 frame,
             };
-            relay::away(&self.context, tunnel, packet);
+            owner_relay::away(&self.context, tunnel, packet);
         }
     }
 
     /// Handles the packets that were held until the group's tunnels were restored.
     fn replay(&self, group: Group) {
-        for packet in relay::on_group_taken(&self.context, group) {
+        for packet in owner_relay::on_group_taken(&self.context, group) {
             self.deliver(packet, true);
         }
     }
@@ -378,7 +380,7 @@ impl ShardEngine {
     /// Estimates how many packets of admitted tunnels are queued. SCCRQs are excluded, because a flood of
     /// them would otherwise block the admission of all LACs.
     fn note_backlog(&mut self, taken: &Inbound, waiting: usize) {
-        let is_of_tunnel = relayed::tunnel_of(taken).is_some();
+        let is_of_tunnel = relay_codec::tunnel_of(taken).is_some();
         self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
         let share = self.of_tunnels.count_ones() as usize;
         self.context.backlog.set(waiting * share / u64::BITS as usize);

@@ -12,22 +12,21 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_cluster::records::{Site, Why};
+use holdfast_config::{Config, SiteConfig};
+use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::dialling::redial_backoff::Patience;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::session::{Denial, Grant};
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Service};
+use holdfast_lns::tunnel::Tunnel;
+use holdfast_lns::{Now, fnv1a};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 use holdfast_protocol::{Group, TunnelId};
+use holdfast_runtime::messages::TunnelOrder;
+use holdfast_telemetry::metrics::Counter;
 
-use super::accept;
 use super::dialler::{self, Target};
-use super::{ShardContext, SharedState};
-use crate::config::{Config, SiteConfig};
-use crate::lns::endpoint::Endpoint;
-use crate::lns::kind::SessionKind;
-use crate::lns::patience::Patience;
-use crate::lns::profile::{Assignment, PrefixAssignment, Profile, Service};
-use crate::lns::session::{Denial, Grant};
-use crate::lns::tunnel::Tunnel;
-use crate::lns::{Now, fnv1a};
-use crate::messages::TunnelOrder;
-use crate::metrics::Counter;
+use super::{ShardContext, SharedState, accept};
 pub use behind_lac::CallableTunnels;
 
 const LOG_TARGET: &str = "holdfast::actors::sites";
@@ -326,7 +325,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
         ipv4: site.ipv4.then_some(Assignment::Pool(None)),
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
-        mppe: Some(super::mppe::supported(shared, site.mppe.mode())?),
+        mppe: Some(super::login::mppe::supported(shared, site.mppe.mode())?),
         service: Service {
             policy: site.policy.clone().unwrap_or_default(),
             ..Service::default()
@@ -335,7 +334,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
     };
     let completed = shared.subscribers.policies.load().complete(&mut profile);
     let unknown =
-        |error: crate::aaa::policy::UnknownPolicy| Denial::new("", Why::Misconfigured, error.to_string());
+        |error: holdfast_aaa::policy::UnknownPolicy| Denial::new("", Why::Misconfigured, error.to_string());
     completed.map_err(unknown)?;
     Ok(Grant::elsewhere(profile))
 }

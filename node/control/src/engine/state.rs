@@ -2,41 +2,42 @@
 
 use std::fmt::Debug;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use holdfast_aaa::address_conflict::SameUser;
+use holdfast_aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
-use holdfast_common::dates::{self, WallTime, Zone};
+use holdfast_config::Config;
+use holdfast_config::values::networks::OUTSIDE_MAX;
+use holdfast_lns::Now;
+use holdfast_lns::admission::login_throttle::Redials;
+use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
+use holdfast_lns::admission::{Admission, AdmissionLimits};
+use holdfast_lns::dialling::endpoint_health::Endpoints;
+use holdfast_lns::ipv6::dhcp6::Duid;
+use holdfast_lns::tunnel::CallRefusal;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::members::ClusterView;
+use holdfast_runtime::members::handover::Departures;
+use holdfast_runtime::messages::{SessionOrder, ShardInput, ShardSender, TunnelOrder};
+use holdfast_runtime::table::TableHandle;
+use holdfast_runtime::table::forwarding::filter_sets::Combinations;
+use holdfast_runtime::table::forwarding::packet_path::PacketPath;
+use holdfast_runtime::table::forwarding::route_sync::Reach;
+use holdfast_runtime::table::forwarding::{Forwarding, Stocks};
+use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_telemetry::dates::{self, WallTime, Zone};
+use holdfast_telemetry::metrics::{Limit, Metrics};
 
-use super::{accept, starts};
-use crate::aaa::conflict::SameUser;
-use crate::aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
-use crate::config::Config;
-use crate::config::networks::OUTSIDE_MAX;
-use crate::lns::Now;
-use crate::lns::admission::{Admission, AdmissionLimits};
-use crate::lns::endpoints::Endpoints;
-use crate::lns::ipv6::dhcp6::Duid;
-use crate::lns::redials::Redials;
-use crate::lns::tunnel::CallRefusal;
-use crate::lns::waiting::WAITING_MAX;
-use crate::members::ClusterView;
-use crate::members::handover::Departures;
-use crate::messages::{SessionOrder, ShardInput, ShardSender, TunnelOrder};
-use crate::metrics::{Limit, Metrics};
-use crate::table::TableHandle;
-use crate::table::directory::Directory;
-use crate::table::filter_sets::Combinations;
-use crate::table::forwarding::{Forwarding, Stocks};
-use crate::table::packet_path::PacketPath;
-use crate::table::reach::Reach;
+use super::{accept, setup_pacing};
 
 /// The time, real or virtual.
 pub trait Clock: Debug + Send + Sync {
@@ -299,11 +300,11 @@ impl SharedState {
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);
         }
-        self.publish_start_limits(starts::Limits::default());
+        self.publish_start_limits(setup_pacing::Limits::default());
     }
 
     /// Publishes the limits that change with the load.
-    pub(super) fn publish_start_limits(&self, limits: starts::Limits) {
+    pub(super) fn publish_start_limits(&self, limits: setup_pacing::Limits) {
         for (limit, bound) in [
             (Limit::TableWaiting, limits.table_waiting),
             (Limit::NewTunnels, limits.new_tunnels),

@@ -15,27 +15,27 @@ use std::time::Duration;
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
 use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
+use holdfast_dataplane::TunnelShared;
+use holdfast_lns::reason::{self, End};
+use holdfast_lns::ride_through::audit::Audit;
+use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel};
+use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_runtime::members::handover::UnderWayFlag;
+use holdfast_runtime::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_telemetry::metrics::Counter;
 
-use super::goodbye::{self, Goodbye};
+use super::lcp_terminate::{self, Goodbye};
 use super::shard::reclaim_tunnel;
 use super::supervision::{PanicHistory, contain};
 use super::{
     Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, accept, dialler, session, sites,
 };
-use crate::dataplane::TunnelShared;
-use crate::lns::reason::{self, End};
-use crate::lns::ride_through::audit::Audit;
-use crate::lns::tunnel::{Command, SessionRequest, Tunnel};
-use crate::lns::{Now, terminate_cause};
-use crate::members::handover::UnderWayFlag;
-use crate::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
-use crate::metrics::Counter;
-use crate::table::ReplyTo;
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel";
 
@@ -303,7 +303,7 @@ impl TunnelEngine {
             .set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
     }
 
-    fn v3_settings(&self) -> Option<crate::lns::tunnel::V3Settings> {
+    fn v3_settings(&self) -> Option<holdfast_lns::tunnel::V3Settings> {
         super::v3::settings(&self.shard.shared, self.id, self.initiator, &self.profile)
     }
 
@@ -468,7 +468,7 @@ impl TunnelEngine {
 
     fn clear(&mut self, session: SessionId, text: &'static str, end: End) {
         let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
-        goodbye::to(&self.shard, (self.id, session));
+        lcp_terminate::to(&self.shard, (self.id, session));
         self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
     }
 

@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::limits::L2TPV3_FROM;
+use holdfast_config::Config;
+use holdfast_lns::tunnel::V3Settings;
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::v3::{DigestError, Local, Secrets};
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
 
 use super::accept::protocol_secret;
 use super::{ShardContext, SharedState};
-use crate::config::Config;
-use crate::lns::tunnel::V3Settings;
-use crate::metrics::Counter;
-use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::actors::v3";
 
@@ -54,7 +54,7 @@ pub(super) fn settings(
         Initiator::Local => match config.site(profile) {
             Some(site) => (&site.secret, &site.previous_secret, None),
             None => {
-                let lac = config.lac_named(profile.strip_prefix(crate::lns::ethernet::PREFIX)?)?;
+                let lac = config.lac_named(profile.strip_prefix(holdfast_lns::rows::ethernet::PREFIX)?)?;
                 (&lac.secret, &lac.previous_secret, lac.cookie)
             }
         },

@@ -43,7 +43,7 @@ pub struct End {
     pub ports: Box<[RangeInclusive<u16>]>,
 }
 
-/// One filter rule. See [`super::text`] for the syntax.
+/// One filter rule. See [`super::parser`] for the syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The action for matching packets.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::judge::Judge;
+use super::loss_classifier::Judge;
 use super::{Meter, Plan, Reply};
 
 /// Maximum number of probes in flight. A probe's outcome is final this many visits after it was sent, so a

@@ -1,9 +1,10 @@
 //! Accumulates a session's probe results until they are recorded. The packet thread adds to them, and the
 //! recorder takes them.
 
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
 
-use super::judge::{Echoes, Outcomes};
+use super::loss_classifier::{Echoes, Outcomes};
 use crate::{DropReason, SessionTotals};
 
 /// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.

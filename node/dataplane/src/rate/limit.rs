@@ -1,14 +1,15 @@
 //! Rate limits and token buckets. Each bucket is implemented as a virtual clock (GCRA, ITU-T I.371).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 
 use super::aggregate::Membership;
 use super::flow::Priority;
-use super::line::{Line, Overhead};
+use super::line_overhead::{Line, Overhead};
 
 /// The highest supported rate in bit/s. A higher rate means unlimited.
 pub const RATE_MAX: u64 = 400_000_000_000;

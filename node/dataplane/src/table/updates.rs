@@ -9,18 +9,17 @@ use super::{ForwardingTable, MIN_MTU, Session, Tunnel, Wire, encapsulation, key}
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use crate::ipsec::{Protection, Rules};
-use crate::mppe;
-use crate::path;
 use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
+use crate::{mppe, path_mtu};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
 fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
         + if session.encrypted { mppe::OVERHEAD } else { 0 };
-    let room = path::room(tunnel.shared.path_mtu(), overhead);
+    let room = path_mtu::room(tunnel.shared.path_mtu(), overhead);
     takes.min(room).max(MIN_MTU)
 }
 

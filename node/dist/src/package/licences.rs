@@ -10,7 +10,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result, toolchain};
 use serde::Deserialize;
 
-use super::tree::{put, write as write_file};
+use super::layout::{put, write as write_file};
 
 const COPYRIGHT: &str = "\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/

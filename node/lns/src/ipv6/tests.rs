@@ -6,14 +6,15 @@ use holdfast_cluster::records::{NcpRow, SessionRow};
 use holdfast_ppp::frame::Frame;
 
 use super::*;
+use crate::Now;
+use crate::rows::grant_row;
 use crate::session::{Command, Session};
-use crate::{Now, granted};
 
 const SUBSCRIBER: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 9);
 const SECOND: Duration = Duration::from_secs(1);
 
 fn row() -> PppRow {
-    let net = |text: &str| Some(granted::prefix(text.parse().expect("a prefix")));
+    let net = |text: &str| Some(grant_row::prefix(text.parse().expect("a prefix")));
     PppRow {
         local_mru: 1492,
         peer_mru: 1400,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::records::{AuditDue, SessionRow};
 use holdfast_protocol::{SessionId, TunnelId};
 
-use crate::kind::{Leg, SessionKind};
+use crate::rows::session_kind::{Leg, SessionKind};
 
 /// A packet proves that a session has outlived the outage only if it arrives this long after the audit has begun. The
 /// table's clock and the fast path's arrival times each have a resolution of one second.

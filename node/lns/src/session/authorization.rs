@@ -9,12 +9,10 @@ use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Verdict};
 use ipnet::Ipv6Net;
 
 use super::{Command, INTERFACE_ID, Session, made_up};
-use crate::Now;
-use crate::inherited::Inherited;
-use crate::ipv6;
-use crate::profile::Profile;
-use crate::reason;
+use crate::address_reuse::Inherited;
+use crate::subscriber_profile::Profile;
 use crate::tunnel::SessionRequest;
+use crate::{Now, ipv6, reason};
 
 /// The result of a successful authentication and address allocation.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use holdfast_ppp::mppe::{Mode, Status};
 use holdfast_ppp::{AuthMethod, Cause, Link, LinkConfig};
 
 use super::{Denial, Grant, Serial, Session};
-use crate::mppe::{self, Complaints};
+use crate::rows::mppe::{self, Complaints};
 use crate::{Now, reason};
 
 /// A request from the packet thread can arrive just before the acceptance of the one before it. Without a quorum, further

@@ -3,8 +3,9 @@
 use holdfast_cluster::records::{Reason, Why};
 
 use super::{Command, Session};
+use crate::reason;
+use crate::rows::terminating;
 use crate::tunnel::SessionRequest;
-use crate::{ending, reason};
 
 /// What a call is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ impl Session {
         let phase = match () {
             () if self.is_judged && is_established && is_at_radius => Phase::Radius,
             () if self.is_judged && is_established => Phase::Held,
-            () if self.reason.is_some() || ending::cause(&self.row).is_some() => Phase::Terminating,
+            () if self.reason.is_some() || terminating::cause(&self.row).is_some() => Phase::Terminating,
             () if !is_established => Phase::Lcp,
             () if self.grant.is_some() || self.row.is_open() => Phase::Ncp,
             () => Phase::Authentication,

@@ -10,8 +10,9 @@ use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Ncp};
 
 use super::{Command, Grant, Serial, Session, made_up};
 use crate::ipv6::{Delegation, net};
-use crate::kind::{PppRole, SessionKind};
-use crate::{Now, granted, reason, rows};
+use crate::rows::grant_row;
+use crate::rows::session_kind::{PppRole, SessionKind};
+use crate::{Now, reason, rows};
 
 /// The initial IPCP settings. The remote LNS supplies both addresses.
 const ANY: IpcpConfig = IpcpConfig {
@@ -89,7 +90,7 @@ impl Session {
             .and_then(|delegation| delegation.prefix());
         let mut row = self.latest_row();
         if let Some(site) = &mut row.site {
-            site.delegated = prefix.map(|prefix| granted::prefix(prefix.into()));
+            site.delegated = prefix.map(|prefix| grant_row::prefix(prefix.into()));
             self.ask(Serial::Change, row);
         }
     }

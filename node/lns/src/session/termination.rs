@@ -6,8 +6,8 @@ use holdfast_ppp::mppe::Status;
 use holdfast_protocol::message::Cdn;
 
 use super::{Command, Session};
-use crate::mppe;
 use crate::reason::{self, End};
+use crate::rows::mppe;
 use crate::tunnel::SessionRequest;
 use crate::{Now, rows};
 

@@ -1,7 +1,7 @@
 use holdfast_cluster::records::NcpRow;
 
 use super::*;
-use crate::profile::Profile;
+use crate::subscriber_profile::Profile;
 
 const NOW: Now = Now {
     monotonic: Duration::from_secs(1),

@@ -6,10 +6,11 @@ use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::iana::pseudowire_type::PPP;
 use holdfast_protocol::{CallEnd, SessionId};
 
-use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, dialled, put};
-use crate::kind::L2tpCall;
+use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, outbound, put};
 use crate::reason::{self, End};
-use crate::{Now, rows, terminate_cause, v3};
+use crate::rows::session_kind::L2tpCall;
+use crate::rows::v3;
+use crate::{Now, rows, terminate_cause};
 
 /// Random session IDs to try before the tunnel is considered full. With half of the IDs in use, all 64 tries
 /// fail with probability 2^-64.
@@ -141,7 +142,7 @@ impl Tunnel {
             }
             Purpose::Access => reason::of_call(how, was_connected),
             Purpose::Ethernet | Purpose::Static => reason::of_own_call(how),
-            Purpose::Switching => dialled::reason_of_outbound_leg(how),
+            Purpose::Switching => outbound::reason_of_outbound_leg(how),
             Purpose::Site => reason::of_own_call(how),
         };
         let end = self.ending.remove(&session).unwrap_or_else(|| End {

@@ -11,11 +11,12 @@ use holdfast_protocol::message::Cdn;
 use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
 use holdfast_protocol::v3::{Cookie, Pseudowire};
 
-use super::dialled::{OwnCall, own_call};
+use super::outbound::{OwnCall, own_call};
 use super::{CallRefusal, Command, Purpose, Tunnel, put};
-use crate::ethernet::{self, Circuit};
 use crate::reason::End;
-use crate::{Now, rows, v3};
+use crate::rows::ethernet::{self, Circuit};
+use crate::rows::v3;
+use crate::{Now, rows};
 
 /// Finds the `[[pseudowire]]` that a tunnel's peer requests.
 pub trait CircuitPolicy: Debug {

@@ -9,9 +9,9 @@ use holdfast_cluster::records::{Expiry, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
 use super::{Command, Release, Tunnel};
-use crate::expiry::ExpiryChange;
 use crate::proposals::InFlight;
 use crate::reason::{self, End};
+use crate::rows::expiry::ExpiryChange;
 use crate::{Now, terminate_cause};
 
 /// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.

@@ -13,7 +13,7 @@ use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::{bearer, framing};
 use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
 
-use super::dialled::{OwnCall, SPEED};
+use super::outbound::{OwnCall, SPEED};
 use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel};
 use crate::{Now, rows};
 

@@ -12,8 +12,8 @@ use holdfast_protocol::v3::{Format, Secrets};
 use holdfast_protocol::{Connection, SessionId, Settings};
 
 use super::{Birth, Tunnel, put};
-use crate::ethernet::Circuit;
-use crate::v3::{self, CookieLength};
+use crate::rows::ethernet::Circuit;
+use crate::rows::v3::{self, CookieLength};
 use crate::{Now, rows};
 
 /// The settings of an L2TPv3 tunnel that a reload can change.
@@ -36,7 +36,7 @@ pub(super) struct Pseudowires {
 
 /// Restores the L2TPv2 or L2TPv3 control connection from a tunnel's rows.
 pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Connection {
-    if crate::ethernet::is_static(birth.row) {
+    if crate::rows::ethernet::is_static(birth.row) {
         settings.hello_interval = Duration::ZERO;
     }
     let snapshot = rows::snapshot(birth.row, birth.sessions, now, settings.connect_timeout);

@@ -8,16 +8,17 @@ use holdfast_cluster::{Initiator, Life};
 use holdfast_ppp::Seed;
 use holdfast_protocol::Settings;
 
-use super::dialled::Dialling;
+use super::outbound::Dialling;
+use super::pending_setups::UnderWay;
 use super::pseudowires::Pseudowires;
-use super::under_way::UnderWay;
 use super::{ExtensionLists, Purpose, Tunnel, V3Settings, pseudowires};
 use crate::entropy::Entropy;
-use crate::kind::SessionKind;
 use crate::proposals::Proposals;
 use crate::reason::End;
 use crate::ride_through::gap::GapDetector;
-use crate::{Now, ending, ethernet, rows, terminate_cause};
+use crate::rows::session_kind::SessionKind;
+use crate::rows::{ethernet, terminating};
+use crate::{Now, rows, terminate_cause};
 
 /// The rows and parameters from which a tunnel is started or restored.
 #[derive(Debug)]
@@ -126,7 +127,7 @@ impl Tunnel {
             self.site_calls
                 .extend(site.map(|site| (session, site.name.clone())));
             self.ending
-                .extend(ending::terminate_cause(row).map(|cause| (session, cause.into())));
+                .extend(terminating::terminate_cause(row).map(|cause| (session, cause.into())));
             match row.state() {
                 SessionState::WaitConnect => {
                     self.waiting.insert(session, SessionRow::clone(row));

@@ -5,7 +5,7 @@ use holdfast_cluster::records::{QueuedMessage, TunnelRow};
 use holdfast_protocol::Settings;
 
 use super::*;
-use crate::ethernet;
+use crate::rows::ethernet;
 
 const NOW: Now = Now {
     monotonic: Duration::from_secs(100),

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::look::Due;
-use super::{DeliveryTask, Done, look};
-use crate::aaa::accounting::{Interim, server_group};
-use crate::io::clock;
+use holdfast_aaa::accounting::{Interim, server_group};
+use holdfast_io::clock;
+
+use super::table_queries::Due;
+use super::{DeliveryTask, Done, table_queries};
 use crate::traffic::{Totals, exchange};
 
 /// Maximum Interim-Updates created per iteration.
@@ -43,7 +44,10 @@ impl DeliveryTask {
         if due.is_empty() {
             return;
         }
-        let (mut due, checkpoint) = (look::sessions(&self.common, due).await, self.checkpoint.clone());
+        let (mut due, checkpoint) = (
+            table_queries::sessions(&self.common, due).await,
+            self.checkpoint.clone(),
+        );
         due.retain(|due| server_group(&due.session).is_some());
         self.is_counting = true;
         self.work.spawn(async move {

@@ -6,12 +6,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use holdfast_aaa::radius::request::Content;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::{Outcome, Servers};
-use crate::aaa::radius::request::Content;
 use crate::members::Members;
 use crate::members::topics::{Listener, Topic};
 use crate::peers::Frame;

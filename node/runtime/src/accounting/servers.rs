@@ -1,19 +1,20 @@
 //! Sends accounting requests to the currently configured servers, through the node's RADIUS client.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_aaa::accounting::Request;
+use holdfast_aaa::accounting::record::{self, Nas};
+use holdfast_aaa::radius::client::{Ask, AskError, Purpose};
+use holdfast_aaa::radius::request::{Content, NasIdentity};
+use holdfast_config::Config;
 use tokio::sync::oneshot;
 
-use super::courier::{Courier, Delivery, Outcome};
-use crate::aaa::accounting::Request;
-use crate::aaa::accounting::record::{self, Nas};
-use crate::aaa::radius::client::{Ask, AskError, Purpose};
-use crate::aaa::radius::request::{Content, NasIdentity};
-use crate::config::Config;
-use crate::io::radius::{Answer, NoAnswer, Radius};
+use super::client::{Courier, Delivery, Outcome};
+use crate::radius_sockets::{Answer, NoAnswer, Radius};
 
 /// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
 const RECORD_PATIENCE: Duration = Duration::from_secs(30);

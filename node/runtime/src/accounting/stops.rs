@@ -6,10 +6,10 @@ use holdfast_cluster::Table;
 use holdfast_cluster::commands::{FinalTraffic, Finalize, StopTime};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::table::Owed;
+use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
 
 use super::{DeliveryTask, Done, FINALIZING_MAX, Told};
-use crate::io::clock;
 use crate::peers::Frame;
 use crate::traffic::{Totals, reports};
 

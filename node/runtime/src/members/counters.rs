@@ -1,16 +1,16 @@
 //! Runs the [exchange of traffic counters](crate::traffic::exchange) over the connections between members.
 
 use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use std::sync::{Arc, OnceLock};
+use holdfast_io::clock;
+use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::Notify;
 
 use super::Members;
 use super::topics::{Listener, Topic};
-use crate::io::clock;
-use crate::metrics::{Counter, Metrics};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{Exchange, Peer, Plan, SUPPORTED_FROM, Scope};
 use crate::traffic::{Sums, reports};

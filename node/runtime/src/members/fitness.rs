@@ -5,7 +5,7 @@
 //! the node is *unfit*. The leader moves the groups of an unfit node as it does for a full disk.
 
 mod assessor;
-mod lack;
+mod deficiency;
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,11 +15,12 @@ use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::Extent;
 
 pub use self::assessor::{Assessor, Note, Peer, Route, View};
-pub use self::lack::Lack;
+pub use self::deficiency::Lack;
+use holdfast_io::clock;
+
 use super::Members;
-use super::agreement::Difference;
+use super::config_consistency::Difference;
 use super::topics::{Listener, Topic};
-use crate::io::clock;
 
 const LOG_TARGET: &str = "holdfast::members::fitness";
 

@@ -5,7 +5,7 @@
 //! second, and the other members do the same for as long as they receive these reports. The peers thread
 //! records reports and heartbeats, and [`Freeze`] decides when the member exits or may restart.
 
-mod rules;
+mod restart_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,11 +14,12 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::rules::{Exit, Freeze, Other, Rank, Turn, View};
+pub use self::restart_rules::{Exit, Freeze, Other, Rank, Turn, View};
+use holdfast_io::clock;
+use holdfast_management::api::TableFailure;
+
 use super::Members;
 use super::topics::{Listener, Topic};
-use crate::api::TableFailure;
-use crate::io::clock;
 
 /// Interval between a member's reports.
 pub const NOTE_INTERVAL: Duration = Duration::from_millis(250);

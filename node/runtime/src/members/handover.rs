@@ -1,15 +1,15 @@
 //! Tracks the groups that are about to be handed over to another node, and defines the messages between nodes about
 //! them.
 //!
-//! [`crate::lns::handover`] decides when a group may move, and the daemon's `operator::handover` moves it.
+//! [`holdfast_lns::handover`] decides when a group may move, and the daemon's `operator::handover` moves it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU32};
 
 use holdfast_cluster::NodeId;
+use holdfast_lns::handover::Phase;
 use holdfast_protocol::Group;
-
-use crate::lns::handover::Phase;
 
 /// For each group, the handover phase and the number of tunnels with work in progress.
 #[derive(Debug)]

@@ -2,9 +2,8 @@
 //! sends the request to the other members, and they send back their trace events.
 
 use holdfast_cluster::NodeId;
+use holdfast_management::support::{TraceEvent, Tracer};
 use prost::Message;
-
-use crate::support::{TraceEvent, Tracer};
 
 const TRACE: u8 = 0xd9;
 const TRACED: u8 = 0xda;

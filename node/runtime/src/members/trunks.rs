@@ -2,15 +2,13 @@
 //! and which MAC addresses are behind the pseudowires that they own.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_cluster::NodeId;
+use holdfast_config::PSEUDOWIRES_MAX;
+use holdfast_dataplane::ethernet::{Attachment, Mac};
 use prost::Message;
 
-use crate::config::PSEUDOWIRES_MAX;
-use crate::dataplane::ethernet::Attachment;
-use crate::dataplane::ethernet::Mac;
 use crate::peers::proto::{Hosts, Trunk, TrunkReport};
 
 /// Which VLANs of its trunks a node cannot use, and why.

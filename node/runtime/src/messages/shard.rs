@@ -41,18 +41,12 @@ pub enum ShardInput {
     },
     /// Restore a tunnel under a new generation, because an earlier actor may have proposed changes under the
     /// current one.
-    Reclaim {
-        tunnel: TunnelId,
-    },
+    Reclaim { tunnel: TunnelId },
     /// A group has a new owner, or a snapshot has replaced the table, so the group's actors on this node must stop. If this
     /// node owns the group, a [`Self::Birth`] or a [`Self::Reclaim`] follows for each tunnel.
-    GroupTaken {
-        group: Group,
-    },
+    GroupTaken { group: Group },
     /// Every [`Self::Birth`] that follows a [`Self::GroupTaken`] has been sent, so held packets can be replayed.
-    Replay {
-        group: Group,
-    },
+    Replay { group: Group },
     /// Restore a session from its row.
     SessionBirth {
         /// The session's tunnel.
@@ -75,10 +69,7 @@ pub enum ShardInput {
         datagram: Vec<u8>,
     },
     /// A command for a tunnel.
-    Tunnel {
-        tunnel: TunnelId,
-        order: TunnelOrder,
-    },
+    Tunnel { tunnel: TunnelId, order: TunnelOrder },
     /// A command for a session.
     Session {
         /// The session's tunnel.

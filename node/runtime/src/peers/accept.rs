@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_cluster::NodeId;
+use holdfast_io::clock;
+use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -18,11 +20,8 @@ use super::frame::{Assembly, Received};
 use super::handle::{Member, Shared};
 use super::limits::{HANDSHAKES_MAX, SETUP_TIMEOUT};
 use super::refusal::Refusal;
-use super::revoked;
 use super::stream::{self, Ended, Shown};
-use super::{Frame, Hello, PeerEvents, StreamPauses};
-use crate::io::clock;
-use crate::metrics::{Counter, Limit};
+use super::{Frame, Hello, PeerEvents, StreamPauses, revocation};
 
 const LOG_TARGET: &str = "holdfast::peers::accept";
 
@@ -115,7 +114,9 @@ impl Acceptor {
                     let metrics = &acceptor.shared.metrics;
                     acceptor.shared.refusals.note(metrics, address, &refusal);
                 }
-                other => tracing::debug!(target: LOG_TARGET, %address, "an incoming peer connection failed: {other}"),
+                other => {
+                    tracing::debug!(target: LOG_TARGET, %address, "an incoming peer connection failed: {other}")
+                }
             }
         });
     }
@@ -265,7 +266,7 @@ impl Acceptor {
         let Frame::Order(order) = frame else {
             return false;
         };
-        let Some(revocations) = revoked::decode(order) else {
+        let Some(revocations) = revocation::decode(order) else {
             return false;
         };
         let shared = self.shared.clone();

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use holdfast_cluster::NodeId;
+use holdfast_config::values::pem;
+use holdfast_config::{ClusterConfig, Finding, is_cluster_id};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor, UnixTime};
 use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 
-use super::issue::CA_NAME;
+use super::certificate_authority::CA_NAME;
 use super::refusal::Refusal;
-use super::revoked::Fingerprint;
+use super::revocation::Fingerprint;
 use super::tls::{Credentials, Identity, Role, SYNCHRONIZE, Trust, provider};
-use crate::config::{ClusterConfig, Finding, is_cluster_id, pem};
 
 /// A certificate that expires within this many days causes a warning.
 const SOON_DAYS: u32 = 30;

@@ -15,11 +15,11 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
+use holdfast_io::inter_node::wire;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
 use super::limits::DATAGRAM_OCTETS_MAX;
-use crate::io::passage::wire;
 
 /// Length of the header before the ciphertext.
 const HEADER_OCTETS: usize = 16;

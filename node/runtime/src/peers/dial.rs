@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
+use holdfast_io::inter_node::Destination;
+use holdfast_telemetry::metrics::Counter;
 use rand::RngExt;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -23,8 +25,6 @@ use super::limits::{BEAT, REDIAL, SETUP_TIMEOUT};
 use super::refusal::Refusal;
 use super::stream::{self, Ended, Shown};
 use super::{Hello, PeerEvents};
-use crate::io::passage::Destination;
-use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::peers::dial";
 

@@ -4,11 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
+use holdfast_io::inter_node::Lane;
 use prost::Message;
 
 use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_OCTETS_MAX, RAFT_OCTETS_MAX};
 use super::{Hello, Past, proto};
-use crate::io::passage::Lane;
 
 /// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Frame {
 }
 
 /// A packet of an anchored session that is sent over TCP, because the packet threads cannot use UDP
-/// ([`crate::io::passage`]).
+/// ([`holdfast_io::inter_node`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passed {
     /// The local ID of the session's tunnel.

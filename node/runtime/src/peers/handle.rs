@@ -13,6 +13,9 @@ use std::time::Instant;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
+use holdfast_config::{ClusterConfig, MemberAddress, MemberConfig};
+use holdfast_io::inter_node::{self, Destination, wire};
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use rustls::pki_types::UnixTime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, oneshot};
@@ -25,14 +28,11 @@ use super::limits::{
     QUEUE_OCTETS_MAX,
 };
 use super::refusal::{Refusal, Refusals};
-use super::revoked::{self, Fingerprint, Revocation, Revoked};
+use super::revocation::{self, Fingerprint, Revocation, Revoked};
 use super::stream::{Shown, reachable_from};
 use super::thread::{self, Sockets};
 use super::tls::{Credentials, Expected, Role};
 use super::{Frame, Hello, Identity, Past, PeerEvents, PeerStatus, PeersConfig, StartError, credentials};
-use crate::config::{ClusterConfig, MemberAddress, MemberConfig};
-use crate::io::passage::{self, Destination, wire};
-use crate::metrics::{Counter, Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::peers::handle";
 
@@ -274,7 +274,7 @@ impl PeersHandle {
     }
 
     /// Confirms to a member that the datagrams of one of its packet threads arrive.
-    pub fn confirm_packets(&self, to: NodeId, lane: passage::Lane) {
+    pub fn confirm_packets(&self, to: NodeId, lane: inter_node::Lane) {
         let connection = self.shared.connection(to);
         if let Some(connection) =
             connection.filter(|connection| connection.frames.queued() < QUEUE_OCTETS_MAX)
@@ -622,7 +622,7 @@ impl MemberConnection {
 
     /// Sends a list of revoked certificates to the member.
     pub(super) fn tell_revoked(&self, revocations: &[Revocation]) {
-        if let Ok(Encoded::Frame(order)) = Frame::Order(revoked::encode(revocations)).encode() {
+        if let Ok(Encoded::Frame(order)) = Frame::Order(revocation::encode(revocations)).encode() {
             self.push(order);
         }
     }

@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use holdfast_cluster::NodeId;
+use holdfast_telemetry::metrics::{Counter, Metrics};
 
 use super::limits::LOG_INTERVAL;
-use crate::metrics::{Counter, Metrics};
 
 const LOG_TARGET: &str = "holdfast::peers::refusal";
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use holdfast_io::inter_node::wire;
+use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
@@ -15,8 +17,6 @@ use super::dial::Dialler;
 use super::handle::{Member, Shared};
 use super::limits::REDIAL;
 use super::{PeerEvents, StartError};
-use crate::io::passage::wire;
-use crate::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::peers::thread";
 

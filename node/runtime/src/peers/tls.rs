@@ -20,7 +20,7 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::refusal::Refusal;
-use super::revoked::Revoked;
+use super::revocation::Revoked;
 
 /// The cluster and the node that a certificate names.
 #[derive(Clone, Debug, PartialEq, Eq)]

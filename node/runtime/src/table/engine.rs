@@ -20,18 +20,18 @@ use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Effect, Epoch, NodeId, Verdict, panics};
+use holdfast_lns::reason;
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
+use super::ended_calls::{Event, Over};
 use super::forwarding::Forwarding;
-use super::handle::{Query, ReplyTo, Request, TableEnd};
-use super::over::{Event, Over};
-use super::published::Published;
-use crate::lns::kind::SessionKind;
-use crate::lns::reason;
+use super::thread::handle::{Query, ReplyTo, Request, TableEnd};
+use super::thread::published::Published;
 use crate::members::ClusterView;
 use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
-use crate::metrics::{Counter, Limit, Metrics};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 

@@ -2,9 +2,18 @@
 //! routes and indexes.
 
 mod decoding;
+pub(super) mod dns_servers;
 mod ethernet;
+pub mod filter_sets;
+pub mod inter_node;
+pub mod ipsec_holder;
+pub(super) mod isolation;
 mod netmasks;
+pub mod packet_path;
+pub mod path_mtu;
 mod rebuild;
+pub mod route_sync;
+pub(super) mod trunk_ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,35 +21,36 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_aaa::prefixes::{Pair, of_row};
+use holdfast_aaa::{Filters, Pools, Prefixes};
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator};
+use holdfast_config::Config;
+use holdfast_dataplane::ipsec::{Interface, Mode};
+use holdfast_dataplane::ledger::Ledger;
+use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::sequence::SendSequence;
+use holdfast_dataplane::table::NO_FILTERS;
+use holdfast_dataplane::{Encapsulation, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use holdfast_lns::admission::Admission;
+use holdfast_lns::admission::sccrq_duplicates::PeerKey;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::rows::{mppe, v3};
+use holdfast_lns::{ipv6, line_rate, reason, rows};
+use holdfast_management::support::CallTerms;
 use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use holdfast_telemetry::names;
 
-use super::directory::{Directory, SessionFacts};
-use super::filter_sets::{Combination, Combinations};
-use super::holders::Holders;
-use super::lines::LastEnd;
-use super::name_servers::NameServers;
-use super::packet_path::PacketPath;
-use super::reach::{self, PoolNetworks, Reach};
-use crate::aaa::prefixes::{Pair, of_row};
-use crate::aaa::{Filters, Pools, Prefixes};
-use crate::config::Config;
-use crate::dataplane::ipsec::{Interface, Mode};
-use crate::dataplane::ledger::Ledger;
-use crate::dataplane::rate::Limits;
-use crate::dataplane::sequence::SendSequence;
-use crate::dataplane::table::NO_FILTERS;
-use crate::dataplane::{Encapsulation, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
-use crate::lns::admission::Admission;
-use crate::lns::kind::SessionKind;
-use crate::lns::repeats::PeerKey;
-use crate::lns::{ipv6, line_rate, mppe, reason, rows, v3};
-use crate::metrics::{Counter, Metrics};
-use crate::names;
-use crate::support::CallTerms;
+use super::indexes::directory::{Directory, SessionFacts};
+use super::site_status::LastEnd;
+use dns_servers::NameServers;
+use filter_sets::{Combination, Combinations};
+use packet_path::PacketPath;
+use route_sync::{PoolNetworks, Reach};
+use trunk_ownership::Holders;
 
 /// The rate limits of a session.
 pub fn limits(row: &SessionRow) -> Limits {
@@ -372,7 +382,7 @@ impl Forwarding {
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }
-        let is_policed = super::aggregates::is_policed(&config, row);
+        let is_policed = super::indexes::aggregates::is_policed(&config, row);
         let is_probed = config.probes_any_line();
         let facts = SessionFacts {
             encapsulation,
@@ -382,8 +392,8 @@ impl Forwarding {
             is_probed,
             shared: shared.clone(),
             address: address(row),
-            terms: CallTerms::of_call(&super::identity::of_session(row)),
-            is_connecting: crate::lns::kind::is_connecting(row),
+            terms: CallTerms::of_call(&super::indexes::search_fields::of_session(row)),
+            is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
             row: row.clone(),
         };
         let now_held = facts.address;
@@ -570,9 +580,9 @@ impl Forwarding {
             interface_id: ppp.map_or(0, ipv6::interface_id),
             address: address(row).filter(|_| !row.is_open() || rows::has_open(row, Ncp::Ipcp)),
             routes: if row.is_open() {
-                reach::routes(row)
+                route_sync::routes(row)
             } else {
-                reach::held(row)
+                route_sync::held(row)
             },
             mtu: rows::link_mtu(ppp, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::AuditDue;
+use holdfast_lns::ride_through::audit;
+use holdfast_lns::ride_through::decision::{DELAY, Decision, Mode};
 use holdfast_protocol::TunnelId;
-
-use crate::lns::ride_through::audit;
-use crate::lns::ride_through::decision::{DELAY, Decision, Mode};
 
 /// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's row has its
 /// own audit mark.

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AuditDue;
+use holdfast_lns::Now;
+use holdfast_lns::ride_through::audit::has_outlived;
 
-use crate::lns::Now;
-use crate::lns::ride_through::audit::has_outlived;
 use crate::members::topics::{Listener, Topic};
 
 /// An entry is kept for at least this long, which covers the Stops of a mass disconnect.

@@ -4,7 +4,13 @@
 //! of calls or the removal of a huge tunnel is thus spread over many rounds, and delays no heartbeats of the
 //! failure detector or of Raft.
 
+pub(super) mod entry_capacity;
 mod failure;
+pub mod failure_detector;
+pub mod handle;
+pub mod incoming;
+pub mod published;
+pub mod trunk_moves;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,14 +20,14 @@ use std::time::Duration;
 use crossbeam_channel::Select;
 use holdfast_cluster::replica::{Output, ReplicaError};
 use holdfast_cluster::{Effect, NodeId};
+use holdfast_io::{Dataplane, Pulse, Pulses, clock};
+use holdfast_telemetry::metrics::Counter;
 
-use super::detector::{Membership, Own};
 use super::engine::{Step, TableEngine};
-use super::entry_capacity::{EntryCapacity, Round};
-use super::handle::{ReplyTo, Request, TableEnd};
-use crate::io::{Dataplane, Pulse, Pulses, clock};
 use crate::members::FromPeer;
-use crate::metrics::Counter;
+use entry_capacity::{EntryCapacity, Round};
+use failure_detector::{Membership, Own};
+use handle::{ReplyTo, Request, TableEnd};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 

@@ -20,7 +20,7 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message;
 
 use super::tally::{Incarnation, Part, Tally, total};
-use super::{Totals, figures, lines};
+use super::{Totals, counter_files, file_format};
 use crate::peers::proto::{Counters, SessionCounters, SessionTally, Way};
 
 /// Other members can add sessions up to this total. Ended sessions stay until a sweep, so a mass redial needs
@@ -209,18 +209,18 @@ impl Reports {
         })
     }
 
-    /// Merges the file [`figures::Figures::others`]. Returns `false` if lines had to be skipped.
+    /// Merges the file [`counter_files::Figures::others`]. Returns `false` if lines had to be skipped.
     pub fn restore(&self, text: &str) -> bool {
-        lines::read_each(text, HEADER, |words| {
+        file_format::read_each(text, HEADER, |words| {
             let (id, node) = (words.next()?, words.next()?.parse().ok()?);
-            self.restore_parts(id, lines::read_parts(node, words)?)
+            self.restore_parts(id, file_format::read_parts(node, words)?)
         })
     }
 
     /// Merges a file that this node's earlier processes have written. Returns `false` if lines had to be skipped.
     pub fn restore_own(&self, (node, incarnation): (NodeId, Incarnation), text: &str) -> bool {
-        lines::read_each(text, figures::HEADER, |words| {
-            let (id, mut parts) = (words.next()?, lines::read_parts(node, words)?);
+        file_format::read_each(text, counter_files::HEADER, |words| {
+            let (id, mut parts) = (words.next()?, file_format::read_parts(node, words)?);
             // If the file is newer than the session table, only its totals can be used.
             parts.retain(|part| !(incarnation..Incarnation::UNKNOWN).contains(&part.incarnation));
             self.restore_parts(id, parts)
@@ -410,7 +410,7 @@ mod tests {
     use std::collections::HashMap;
 
     use super::*;
-    use crate::traffic::figures::{Figures, parse};
+    use crate::traffic::counter_files::{Figures, parse};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 

@@ -7,8 +7,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::counter_files::{self, Figures};
 use super::exchange::{Exchange, Peer, Scope};
-use super::figures::{self, Figures};
 use super::tally::{Incarnation, NODE_PARTS_MAX, Part, Tally, total};
 use super::{Reports, Sums, Totals, reports};
 
@@ -148,8 +148,8 @@ fn files_keep_all_parts_and_start_each_line_as_the_previous_release_does() {
             .others
             .lines()
             .skip(1)
-            .filter_map(|line| figures::read_totals(&mut line.split(' ').skip(2)));
-        let own = figures::parse(&files.text).expect("intact")[ID];
+            .filter_map(|line| counter_files::read_totals(&mut line.split(' ').skip(2)));
+        let own = counter_files::parse(&files.text).expect("intact")[ID];
         assert_eq!(others.fold(own, Totals::plus), tally.sum(), "seed {seed}");
     }
 }

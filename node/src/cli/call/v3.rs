@@ -1,11 +1,11 @@
 //! The arguments of `holdfast call` for L2TPv3. They correspond to the keys of a `[[site]]`.
 
 use clap::{Args, ValueEnum};
+use holdfast_config::Digest;
+use holdfast_lns::rows::v3::{CookieLength, Dialling};
 use holdfast_protocol::v3::{Offer, Transport};
 
 use super::{CliError, parse_name};
-use crate::config::Digest;
-use crate::lns::v3::{CookieLength, Dialling};
 
 #[derive(Debug, Args)]
 pub(super) struct V3Args {

@@ -7,6 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use holdfast_cluster::NodeId;
+use holdfast_config::is_cluster_id;
+use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
@@ -14,8 +16,6 @@ use zeroize::Zeroizing;
 use super::api::Api;
 use super::in_pod;
 use crate::cli::CliError;
-use crate::config::is_cluster_id;
-use crate::peers::issue::{Authority, Validity};
 
 /// The arguments of `holdfast cluster secrets`.
 #[derive(Debug, Args)]

@@ -1,12 +1,12 @@
 //! `holdfast session`: all details of one session.
 
-use crate::api::Target;
-use crate::api::{Reply, Request, SeriesReport, SessionInfo, Subject};
-use crate::cli::graph::{self, Period};
+use holdfast_management::api::{Reply, Request, SeriesReport, SessionInfo, Subject, Target};
+use holdfast_service::session_details::lines;
+use holdfast_telemetry::names;
+
+use crate::cli::output::graph::{self, Period};
 use crate::cli::output::{self, Output};
 use crate::cli::{CliError, NodeArgs, connect, query};
-use crate::names;
-use crate::service::details::lines;
 
 /// The maximum number of sessions that the error message lists when several match.
 const LISTED_MAX: usize = 10;

@@ -1,20 +1,20 @@
 //! Tests of expiry dates, CoA-Requests that repeat the Access-Accept's attributes, and the default realm. The
 //! node under test is node 4, standalone.
 
-use holdfast::aaa::radius::Builder;
-use holdfast::aaa::radius::dictionary::vendor::{MIKROTIK, WISPR};
-use holdfast::aaa::radius::dictionary::{Code, attribute};
+use holdfast_aaa::radius::Builder;
+use holdfast_config::radius_attributes::dictionary::vendor::{MIKROTIK, WISPR};
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
-use crate::forward::mocks::{Accepting, Lns};
-use crate::forward::peers::{self, lac, request, until_why_says};
-use crate::forward::sessions;
-use crate::radius::SECRET;
-use crate::site::Site;
+use crate::fixture::Site;
+use crate::mock_radius::SECRET;
+use crate::switching::mocks::{Accepting, Lns};
+use crate::switching::next_lns::{self, lac, request, until_why_says};
+use crate::switching::sessions;
 
 const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
 const DAY_S: u64 = 86_400;
@@ -27,7 +27,7 @@ fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'sta
          [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
         radius.port
     );
-    (radius, peers::start(site, &sections))
+    (radius, next_lns::start(site, &sections))
 }
 
 /// Dials until the call is up or cleared.

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use holdfast::api::ConditionCode;
+use holdfast_management::api::ConditionCode;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{Client, Lac, ROLES, configure, ids, schema};
-use crate::site::Site;
+use crate::fixture::Site;
 
 const MANUAL: &str = include_str!("../../../../docs/api.md");
 

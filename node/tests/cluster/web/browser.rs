@@ -7,7 +7,7 @@ use holdfast_host::process::Process;
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::site::Site;
+use crate::fixture::Site;
 
 /// WebDriver's name for a reference to an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";

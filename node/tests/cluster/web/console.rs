@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 
 use super::browser::{Browser, ENTER};
 use super::{Client, Lac, PASSWORD, configure};
-use crate::site::{Site, others};
+use crate::fixture::{Site, others};
 
 const HOSTILE: &str = "\"><img src=x onerror=alert(1)>&lt;";
 const DELAY_MS: u64 = 150;

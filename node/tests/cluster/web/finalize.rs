@@ -1,8 +1,8 @@
 //! A pending finalization in the console and the metrics, and the route that ends it.
 
 use super::{Client, configure};
-use crate::finalize::run_previous_release;
-use crate::site::Site;
+use crate::fixture::Site;
+use crate::members::finalize::run_previous_release;
 
 #[test]
 fn the_console_and_the_metrics_show_a_pending_finalization_until_the_api_ends_it() {

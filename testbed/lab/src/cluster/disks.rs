@@ -4,8 +4,8 @@ use std::fs::File;
 
 use holdfast_host::Error;
 
-use super::bed::Bed;
 use super::error::Result;
+use super::topology::Bed;
 use crate::capture::retry;
 
 /// Replaces the `[cluster]` header to turn on automatic membership.

@@ -16,7 +16,7 @@ pub enum Error {
     #[error("{0}")]
     Unmet(String),
     #[error("the operator's socket: {0}")]
-    Api(#[from] holdfast_common::api::ClientError),
+    Api(#[from] holdfast_management::api::ClientError),
 }
 
 pub type Result<T> = std::result::Result<T, Error>;

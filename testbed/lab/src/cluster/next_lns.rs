@@ -3,8 +3,8 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use super::bed::CORE;
 use super::error::Result;
+use super::topology::CORE;
 use crate::namespace::Namespace;
 use crate::next_lns;
 use crate::node_config::NodeUnderTest;

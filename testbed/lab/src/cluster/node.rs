@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use holdfast_common::api::types::SessionInfo;
 use holdfast_host::command::run;
+use holdfast_management::api::types::SessionInfo;
 use holdfast_planted_bugs::table_panic;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
 
-use super::ailments::{self, Ailment};
-use super::bed::{ANYCAST, POOL, router6};
+use super::bgp_speaker::{NODES_AS, ROUTERS_AS, Speaker};
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe};
-use super::speaker::{NODES_AS, ROUTERS_AS, Speaker};
-use super::standing::Faults;
+use super::process_faults::{self, Ailment};
+use super::standing_checks::Faults;
+use super::topology::{ANYCAST, POOL, router6};
 use crate::daemon::Daemon;
 use crate::http::get;
 use crate::namespace::Namespace;
@@ -56,7 +56,7 @@ pub struct Common {
     /// The lab's directory.
     pub folder: PathBuf,
     pub bfd_ms: u32,
-    /// The LD_PRELOAD library; see [`ailments`].
+    /// The LD_PRELOAD library; see [`process_faults`].
     pub ailments: PathBuf,
     /// Whether the pool has IPv6 prefixes, which are announced to the core router.
     pub ipv6: bool,
@@ -113,7 +113,7 @@ pub struct Node {
     watch: Option<ProcessGroup>,
     common: Common,
     config: PathBuf,
-    /// The directory whose files activate this node's [`ailments`].
+    /// The directory whose files activate this node's [`process_faults`].
     ailments: PathBuf,
     pub namespace: Namespace,
 }
@@ -202,7 +202,7 @@ impl Node {
         let mut daemon = Daemon::with_config(namespace.launcher(), &common.program, &config, address);
         let ailments = folder.join("ailments");
         daemon.set_environment("LD_PRELOAD", &common.ailments.display().to_string());
-        daemon.set_environment(ailments::VARIABLE, &ailments.display().to_string());
+        daemon.set_environment(process_faults::VARIABLE, &ailments.display().to_string());
         let node = Self {
             id,
             witness,
@@ -375,11 +375,11 @@ impl Node {
 
     /// Injects a fault, which lasts until [`Self::cure`].
     pub fn inflict(&self, ailment: Ailment) -> Result<()> {
-        ailments::inflict(&self.ailments, ailment)
+        process_faults::inflict(&self.ailments, ailment)
     }
 
     pub fn cure(&self) -> Result<()> {
-        ailments::cure(&self.ailments)
+        process_faults::cure(&self.ailments)
     }
 
     /// Starts or kills the watch process.

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::bed::Bed;
 use super::error::Result;
-use super::stage::{EXTRA, Stage};
-use super::verdict::Spread;
+use super::fixture::{EXTRA, Stage};
+use super::scenario_result::Spread;
+use super::topology::Bed;
 use crate::load_generator::{Command, SessionState};
 
 /// Calls placed during the outage. The remaining spare subscribers are left for later steps.

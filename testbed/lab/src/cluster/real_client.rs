@@ -7,8 +7,8 @@ use std::path::Path;
 
 use holdfast_host::Error;
 
-use super::bed::{ANYCAST, CORE};
 use super::error::Result;
+use super::topology::{ANYCAST, CORE};
 use crate::dialup::{Client, Dialup, Interface};
 use crate::error::expect_that;
 use crate::guest::Guest;

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use super::bgp_speaker::{self, Speaker};
 use super::error::{Error, Result};
-use super::speaker::{self, Speaker};
 use crate::frr::Frr;
 use crate::namespace::Namespace;
 
@@ -78,12 +78,12 @@ impl Router {
         let name = format!("r{}", self.side.number);
         self.process = Some(match self.program {
             Program::Bird => {
-                let configuration = speaker::router(&self.side);
+                let configuration = bgp_speaker::router(&self.side);
                 let speaker = Speaker::start(&self.namespace, &self.folder, &name, &configuration)?;
                 Process::Bird(speaker)
             }
             Program::Frr => {
-                let configuration = speaker::router_of_frr(&self.side);
+                let configuration = bgp_speaker::router_of_frr(&self.side);
                 let folder = self.folder.join(&name);
                 Process::Frr(Frr::start(&self.namespace, &folder, &configuration)?)
             }

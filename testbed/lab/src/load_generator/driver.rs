@@ -417,7 +417,7 @@ fn send(sockets: &[UdpSocket], transmit: &Transmit) {
 
 fn bind(source: SocketAddr, is_over_ip: bool) -> io::Result<UdpSocket> {
     let raw = || {
-        let socket = holdfast_datapath::io::socket::raw_socket(source)?;
+        let socket = holdfast_io::socket::raw_socket(source)?;
         socket.bind(&source.into()).map(|()| socket.into())
     };
     let socket = if is_over_ip {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionId;
 
-use super::numbers::Numbers;
 use super::ppp::{Client, Login, Phase};
 use super::protocol::SessionState;
+use super::sequence_numbers::Numbers;
 use super::timers::Reminder;
 
 /// Ping sequence numbers from this value up belong to liveness checks. Lower numbers belong to periodic

@@ -7,16 +7,16 @@ mod traffic;
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-use holdfast::api::EthernetInfo;
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::bed::{ANYCAST, Bed};
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::{ANYCAST, Bed};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::ethernet::{Port, cable};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_management::api::EthernetInfo;
 use nix::sys::signal::Signal;
 
 use self::traffic::{End, Traffic};

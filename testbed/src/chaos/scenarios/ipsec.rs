@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::Error;
 use holdfast_lab::capture::{Capture, retry};
-use holdfast_lab::cluster::bed::{ANYCAST, Bed, CORE, FIRST_LAC};
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::features::ipsec::ADDRESS;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::{ANYCAST, Bed, CORE, FIRST_LAC};
 use holdfast_lab::error::expect_that;
 
 pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
-use holdfast_lab::cluster::wall::{self, Dropped};
+use holdfast_lab::cluster::firewall::{self, Dropped};
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::Bed;
 use nix::sys::signal::Signal;
 
 const HANG: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ pub fn machine(stage: &mut Stage) -> Result<()> {
     stage.event(|bed| {
         // Stopping the processes is not enough, because the fast path would keep forwarding.
         for router in [1, 2] {
-            wall::build(
+            firewall::build(
                 &bed.router(router).namespace,
                 &format!("n{victim}"),
                 Dropped::Everything,

@@ -2,7 +2,7 @@
 //! only L2TPv2.
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::error::expect_that;
 
 use super::kill;

@@ -4,15 +4,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
-use holdfast_lab::cluster::wall::{self, Dropped};
+use holdfast_lab::cluster::firewall::{self, Dropped};
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::Bed;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::half_dead::give_back;
+use super::degraded::give_back;
 
 const FAILURE: Duration = Duration::from_secs(15);
 /// Maximum delay between the link failure and the kill.
@@ -132,10 +132,10 @@ impl Failure {
         match self {
             Self::Link(router) => bed.set_router_link(router, node, false)?,
             Self::Deaf(router, dropped) => {
-                wall::build(&bed.node(node)?.namespace, &format!("r{router}"), dropped)?;
+                firewall::build(&bed.node(node)?.namespace, &format!("r{router}"), dropped)?;
             }
             Self::Mute(router, dropped) => {
-                wall::build(&bed.router(router).namespace, &format!("n{node}"), dropped)?;
+                firewall::build(&bed.router(router).namespace, &format!("n{node}"), dropped)?;
             }
             Self::DeafToMembers => bed.mesh.deafen(node),
             Self::MuteToMembers => bed.mesh.mute(node),

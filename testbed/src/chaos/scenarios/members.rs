@@ -1,7 +1,7 @@
 //! Scenarios that add, remove and replace cluster members.
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
 
 use super::restart::{CALL_RATE, order};
 

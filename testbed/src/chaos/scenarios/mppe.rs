@@ -1,9 +1,9 @@
 //! Sessions with MPPE. A simulated subscriber hangs up, and counts as lost, when it sees clear text, a key that was used
 //! before, or a packet that does not decrypt.
 
-use holdfast_lab::cluster::bed::{Bed, CORE};
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::{Bed, CORE};
 use holdfast_lab::error::expect_that;
 
 use super::kill;

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::Member;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::topology::Bed;
 use holdfast_lab::load_generator::Impairment;
 
 use super::restart::order;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::Bed;
 
 use super::restart::{self, CALL_RATE, order};
 use super::upgrade;

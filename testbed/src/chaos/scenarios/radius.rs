@@ -1,27 +1,27 @@
 //! Scenarios with FreeRADIUS while nodes fail. The accounting records are checked after each failure
-//! ([`heard`]).
+//! ([`record_checks`]).
 
+mod coa;
 pub mod counters;
 mod database;
-mod heard;
 mod kills;
-mod orders;
+mod record_checks;
 pub mod unfit;
 
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::name_of;
-use holdfast_lab::cluster::stage::Stage;
-use holdfast_lab::cluster::standing::is_of_canary;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::standing_checks::is_of_canary;
 use holdfast_lab::load_generator::SessionState;
 use holdfast_lab::node_api;
 
-use heard::Living;
+use record_checks::Living;
 
+pub use coa::orders;
 pub use database::takeovers;
 pub use kills::kills;
-pub use orders::orders;
 
 /// Longer than the interim interval plus its jitter.
 const LIMIT: Duration = Duration::from_secs(100);
@@ -52,7 +52,7 @@ pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
         }
         std::thread::sleep(POLL * 20);
     };
-    found.extend(heard::faults(&of_subscribers(stage)?));
+    found.extend(record_checks::faults(&of_subscribers(stage)?));
     let told = stage.bed.radius()?.accounting();
     let on = told
         .iter()
@@ -73,7 +73,7 @@ pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
 pub(super) fn differences(stage: &mut Stage) -> Result<Vec<String>> {
     let living = living(stage)?;
     Ok([
-        heard::missing(&of_subscribers(stage)?, &living),
+        record_checks::missing(&of_subscribers(stage)?, &living),
         in_tables(stage, &living)?,
     ]
     .concat())
@@ -83,7 +83,10 @@ pub(super) fn differences(stage: &mut Stage) -> Result<Vec<String>> {
 pub(super) fn open_sessions_of(stage: &Stage, subscribers: std::ops::Range<u32>) -> Result<Vec<String>> {
     let (names, mut records) = (Vec::from_iter(subscribers.map(name_of)), of_subscribers(stage)?);
     records.retain(|record| names.contains(&record["User-Name"]));
-    Ok(heard::open(&records).into_iter().map(str::to_owned).collect())
+    Ok(record_checks::open(&records)
+        .into_iter()
+        .map(str::to_owned)
+        .collect())
 }
 
 /// The Unix time up to which each of these sessions is billed.
@@ -91,7 +94,7 @@ pub(super) fn billed_ends(stage: &Stage, sessions: &[String]) -> Result<Vec<i64>
     let records = of_subscribers(stage)?;
     Ok(sessions
         .iter()
-        .filter_map(|id| heard::billed_end(&records, id)?.try_into().ok())
+        .filter_map(|id| record_checks::billed_end(&records, id)?.try_into().ok())
         .collect())
 }
 
@@ -130,7 +133,7 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
 }
 
 /// Returns the accounting records of the scenario's subscribers.
-fn of_subscribers(stage: &Stage) -> Result<Vec<heard::Record>> {
+fn of_subscribers(stage: &Stage) -> Result<Vec<record_checks::Record>> {
     let mut records = stage.bed.radius()?.accounting();
     records.retain(|record| record.get("User-Name").is_some_and(|user| user.starts_with('r')));
     Ok(records)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::command::own_program;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
 
 use super::sick::recover;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::topology::Bed;
 use nix::sys::signal::Signal;
 use rand::RngExt;
 

@@ -3,11 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::{ANYCAST, Bed, POOL};
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::topology::{ANYCAST, Bed, POOL};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, HangUp};
 
@@ -286,5 +286,5 @@ fn wait_for(stage: &mut Stage, what: &str, mut holds: impl FnMut(&mut Stage) -> 
 }
 
 fn unix_s() -> i64 {
-    holdfast::io::clock::unix().as_secs() as i64
+    holdfast_io::clock::unix().as_secs() as i64
 }

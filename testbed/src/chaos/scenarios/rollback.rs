@@ -1,23 +1,23 @@
 //! Scenario: an upgrade from the previous release, a rollback of all members, a second upgrade and its
 //! finalization.
 //!
-//! The fixture has L2TPv3 over IP with RADIUS, the sites and the real client. [`kinds`] and the pseudowires
+//! The fixture has L2TPv3 over IP with RADIUS, the sites and the real client. [`session_kinds`] and the pseudowires
 //! add the other kinds of sessions.
 
-mod kinds;
+mod session_kinds;
 
 use std::path::Path;
 
 use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::Bed;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::Command;
 
-use self::kinds::Callers;
+use self::session_kinds::Callers;
 use super::upgrade::{finalize, go_back_too_late, replace, wait_raised};
 use super::{ethernet, radius};
 

@@ -7,15 +7,15 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::Timers;
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::{ANYCAST, Bed, POOL};
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::View;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::topology::{ANYCAST, Bed, POOL};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::half_dead::expect_avoided;
+use super::degraded::expect_avoided;
 use super::network::{member, owned};
 
 /// Longer than a LAC retransmits a control message.

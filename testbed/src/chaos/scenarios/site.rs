@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
 
 const SITE: &str = "site";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::{Bed, CORE, LAST_NODE};
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::relay::Ports;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::radius_relay::Ports;
+use holdfast_lab::cluster::topology::{Bed, CORE, LAST_NODE};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Event, HangUp, Impairment, SessionState};
 use nix::sys::signal::Signal;
@@ -220,7 +220,7 @@ fn log(stage: &Stage, text: &str) -> Result<()> {
 /// checks.
 fn time(stage: &Stage) -> Result<String> {
     let (unix, lab) = (
-        holdfast::io::clock::unix().as_secs(),
+        holdfast_io::clock::unix().as_secs(),
         stage.bed.recorder()?.origin.elapsed().as_secs(),
     );
     Ok(format!(

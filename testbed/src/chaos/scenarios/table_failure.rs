@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use holdfast_host::command::own_program;
 use holdfast_host::process::poll;
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::{ANYCAST, Bed, FIRST_LAC, LACS};
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::topology::{ANYCAST, Bed, FIRST_LAC, LACS};
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 use super::sick::{expect_announced, recover};

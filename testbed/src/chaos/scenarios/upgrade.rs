@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::bed::Bed;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::Stage;
 use holdfast_lab::cluster::node::View;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::topology::Bed;
 use holdfast_lab::error::expect_that;
 
 use super::restart::CALL_RATE;

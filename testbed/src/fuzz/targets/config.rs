@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use holdfast::config::Config;
+use holdfast_config::Config;
 
 pub fn run(text: &[u8]) {
     let text = &*String::from_utf8_lossy(text);

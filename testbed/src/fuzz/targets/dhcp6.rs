@@ -3,7 +3,7 @@
 
 use std::net::Ipv6Addr;
 
-use holdfast::lns::ipv6::dhcp6::{ANSWER_MAX, Duid, Server, answer};
+use holdfast_lns::ipv6::dhcp6::{ANSWER_MAX, Duid, Server, answer};
 
 const ADVERTISE: u8 = 2;
 const REPLY: u8 = 7;

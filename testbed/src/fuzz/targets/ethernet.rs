@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::dataplane::ethernet::frame::{Received, Tag};
-use holdfast::dataplane::ethernet::{Attachment, Circuit, CircuitEntry, Stations, Vlan};
-use holdfast::dataplane::offload::vnet::VnetHeader;
+use holdfast_dataplane::ethernet::frame::{Received, Tag};
+use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, Stations, Vlan};
+use holdfast_dataplane::offload::vnet::VnetHeader;
 
 const VLAN: u16 = 117;
 

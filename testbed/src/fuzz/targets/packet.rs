@@ -4,21 +4,21 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast::dataplane::downlink::{self, Downlink, HEADROOM};
-use holdfast::dataplane::filter::portal::Redirect;
-use holdfast::dataplane::filter::{Answer, Direction, Filter, FilterSet, MAX_ANSWER};
-use holdfast::dataplane::fragment::Fragments;
-use holdfast::dataplane::icmp::{self, MAX_ERROR};
-use holdfast::dataplane::ip::View;
-use holdfast::dataplane::mppe::{Chain, Checkpoint};
-use holdfast::dataplane::offload::split::finish_checksum;
-use holdfast::dataplane::offload::{Coalescer, Split, VnetHeader};
-use holdfast::dataplane::rate::Limits;
-use holdfast::dataplane::sequence::SendSequence;
-use holdfast::dataplane::uplink::{Policy, Uplink, classify, classify_passed};
-use holdfast::dataplane::{
+use holdfast_dataplane::downlink::{self, Downlink, HEADROOM};
+use holdfast_dataplane::filter::portal::Redirect;
+use holdfast_dataplane::filter::{Answer, Direction, Filter, FilterSet, MAX_ANSWER};
+use holdfast_dataplane::fragment::Fragments;
+use holdfast_dataplane::icmp::{self, MAX_ERROR};
+use holdfast_dataplane::ip::View;
+use holdfast_dataplane::mppe::{Chain, Checkpoint};
+use holdfast_dataplane::offload::split::finish_checksum;
+use holdfast_dataplane::offload::{Coalescer, Split, VnetHeader};
+use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::sequence::SendSequence;
+use holdfast_dataplane::uplink::{Policy, Uplink, classify, classify_passed};
+use holdfast_dataplane::{
     Encapsulation, ForwardingTable, Magics, Protected, Pseudowire, SessionEntry, SessionShared, TableUpdate,
-    TunnelEntry, ecn, gateway,
+    TunnelEntry, ecn, ipv6_gateway,
 };
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -58,7 +58,7 @@ fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
                 let view = View::parse(&octets[packet.clone()]).expect("it was parsed");
                 if view.source.is_ipv6() {
                     let own = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
-                    let length = gateway::answer(&mut octets[packet.clone()], &view, own);
+                    let length = ipv6_gateway::answer(&mut octets[packet.clone()], &view, own);
                     assert!(length.is_none_or(|length| length <= packet.len()));
                 }
             }

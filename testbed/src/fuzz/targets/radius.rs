@@ -1,8 +1,8 @@
 //! Fuzz target for RADIUS requests and replies. Nothing may panic, and every parsed packet must survive
 //! re-encoding.
 
-use holdfast::aaa::radius::reply::{self, Asked};
-use holdfast::aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
+use holdfast_aaa::radius::reply::{self, Asked};
+use holdfast_aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
 
 const SECRET: &[u8] = b"secret";
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::lns::ride_through::responder::DISCARDED_MAX;
+use holdfast_lns::ride_through::responder::DISCARDED_MAX;
 use holdfast_protocol::header::{self, ControlHeader, ControlPacket, Packet};
 use holdfast_protocol::{Connection, TunnelId};
 

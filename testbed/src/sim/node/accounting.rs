@@ -4,17 +4,17 @@
 
 use std::time::Duration;
 
-use holdfast::aaa::accounting::sender::Command;
-use holdfast::aaa::accounting::{Closing, Key, Request, Sender};
-use holdfast::traffic::reports;
+use holdfast_aaa::accounting::sender::Command;
+use holdfast_aaa::accounting::{Closing, Key, Request, Sender};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::table::Ownership;
+use holdfast_runtime::traffic::reports;
 
 use super::process::Process;
-use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
+use crate::sim::rng::Dice;
 
 /// Ticks between two accounting rounds.
 const LOOK_TICKS: u64 = 10;

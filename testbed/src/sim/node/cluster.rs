@@ -6,19 +6,18 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use holdfast::engine::orders;
-use holdfast::members::remote_orders::{RemoteOrder, StillThere};
-use holdfast::members::{ClusterView, relayed};
-use holdfast::peers::{Frame, Relay, StreamPauses};
-use holdfast::table::ReplyTo;
-use holdfast::table::detector::{Own, rules};
-use holdfast::traffic::Totals;
-use holdfast::traffic::exchange::Exchange;
-use holdfast_cluster::liveness;
-use holdfast_cluster::{NodeId, Timers};
+use holdfast_cluster::{NodeId, Timers, liveness};
+use holdfast_control::engine::session_commands;
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
+use holdfast_runtime::members::remote_session_commands::{RemoteOrder, StillThere};
+use holdfast_runtime::members::{ClusterView, relay_codec};
+use holdfast_runtime::peers::{Frame, Relay, StreamPauses};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::thread::failure_detector::{Own, rules};
+use holdfast_runtime::traffic::Totals;
+use holdfast_runtime::traffic::exchange::Exchange;
 
 use super::process::{Out, Process};
 use super::wire::Wire;
@@ -173,7 +172,7 @@ impl Process {
             Wire::Relay(relay) => self.on_relay(relay),
             Wire::Passed(passed) => self.runtime.handle_passed(passed),
             Wire::Order(order) => match (RemoteOrder::decode(&order), StillThere::decode(&order)) {
-                (Some(order), _) => orders::carry_out(&self.runtime.shared, &order),
+                (Some(order), _) => session_commands::carry_out(&self.runtime.shared, &order),
                 (None, Some(StillThere(ids))) => self.runtime.shared.table.published().signs.note(ids),
                 (None, None) => panic!("an unknown order: {order:?}"),
             },
@@ -186,11 +185,11 @@ impl Process {
 
     fn on_relay(&mut self, relay: Relay) {
         let (message, epoch) = (relay.octets.clone(), relay.epoch);
-        let packet = relayed::from_relay(relay).expect("a node has encoded it");
+        let packet = relay_codec::from_relay(relay).expect("a node has encoded it");
         let published = self.runtime.shared.table.published();
         let will_own = |tunnel: TunnelId| epoch > u64::from(published.epoch(tunnel.group()).get());
         // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
-        if relayed::tunnel_of(&packet)
+        if relay_codec::tunnel_of(&packet)
             .is_none_or(|tunnel| published.owns(tunnel) || will_own(tunnel) || !self.runtime.has_groups())
         {
             self.relayable.note(&message);

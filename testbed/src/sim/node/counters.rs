@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use holdfast::traffic::exchange::Exchange;
-use holdfast::traffic::figures::Figures;
-use holdfast::traffic::tally::Incarnation;
-use holdfast::traffic::{Sums, Totals, reports};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
+use holdfast_runtime::traffic::counter_files::Figures;
+use holdfast_runtime::traffic::exchange::Exchange;
+use holdfast_runtime::traffic::tally::Incarnation;
+use holdfast_runtime::traffic::{Sums, Totals, reports};
 
 use super::process::Process;
 use super::wire::Wire;
@@ -38,7 +38,7 @@ pub(super) struct Counters {
     counted: BTreeMap<String, Totals>,
     pub(super) exchange: Arc<Exchange>,
     pub(super) is_billing: bool,
-    pub(super) state: super::exchange::State,
+    pub(super) state: super::counter_exchange::State,
 }
 
 impl Counters {

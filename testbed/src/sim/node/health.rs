@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use holdfast::lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
-use holdfast::members::placement::best_reachability;
-use holdfast::members::{ClusterView, StandIns};
-use holdfast::table::detector::rules::adapt_timers;
-use holdfast::table::thread::PULSE_LIMIT;
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
+use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
+use holdfast_runtime::members::placement::best_reachability;
+use holdfast_runtime::members::{ClusterView, StandIns};
+use holdfast_runtime::table::thread::PULSE_LIMIT;
+use holdfast_runtime::table::thread::failure_detector::rules::adapt_timers;
 
 use super::process::Process;
 

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::config::Config;
-use holdfast::dataplane::ethernet::Vlan;
-use holdfast::metrics::Metrics;
 use holdfast_cluster::log::SimulatedDisk;
+use holdfast_config::Config;
+use holdfast_dataplane::ethernet::Vlan;
+use holdfast_telemetry::metrics::Metrics;
 
 use super::counters::Files;
 use super::process::{Installation, Out, Process};
-use super::ways::Routes;
+use super::reachability::Routes;
 use super::wire::Wire;
-use crate::sim::dice::Dice;
+use crate::sim::rng::Dice;
 use crate::sim::setup::Setup;
 
 /// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_LIFE`, it drops

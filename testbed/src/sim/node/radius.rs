@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::aaa::radius::client::{Ask, Client, EndpointId, Output, Settings};
-use holdfast::aaa::radius::dictionary::attribute;
-use holdfast::aaa::radius::{Builder, Code, verify_request};
-use holdfast::config::Config;
-use holdfast::io::radius::{Answer, NoAnswer, Taker};
+use holdfast_aaa::radius::client::{Ask, Client, EndpointId, Output, Settings};
+use holdfast_aaa::radius::{Builder, Code, verify_request};
+use holdfast_config::Config;
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_runtime::radius_sockets::{Answer, NoAnswer, Taker};
 
 use super::process::Process;
 use crate::sim::configuration::RADIUS_SECRET as SECRET;
-use crate::sim::dice::Dice;
 use crate::sim::facts::Fact;
+use crate::sim::rng::Dice;
 
 /// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
 /// duplicated, a request is rejected.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast::members::placement::{Moves, plan_moves};
-use holdfast::members::reclaim::{NodeState, Reclaim, ShareAmong};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::without_sick;
+use holdfast_runtime::members::placement::{Moves, plan_moves};
+use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
 
 use super::process::{Out, Process};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast::table::detector::rules::voting;
-use holdfast::table::engine::Step;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
+use holdfast_runtime::table::engine::Step;
+use holdfast_runtime::table::thread::failure_detector::rules::voting;
 
 use super::process::{Out, Process};
 use super::wire::Wire;

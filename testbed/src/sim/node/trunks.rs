@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use holdfast::dataplane::ethernet::Vlan;
-use holdfast::members::ClusterView;
-use holdfast::metrics::Counter;
-use holdfast::table::circuits::{TrunkFaults, TrunkView};
-use holdfast::table::trunk_moves;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_cluster::liveness::{most_able, without_sick};
+use holdfast_dataplane::ethernet::Vlan;
+use holdfast_runtime::members::ClusterView;
+use holdfast_runtime::table::indexes::pseudowires::{TrunkFaults, TrunkView};
+use holdfast_runtime::table::thread::trunk_moves;
+use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;
-use crate::sim::dice::Dice;
+use crate::sim::rng::Dice;
 use crate::sim::setup::Setup;
 
 pub const TRUNK: &str = "trunk";

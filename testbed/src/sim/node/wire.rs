@@ -1,6 +1,6 @@
 //! Messages between simulated nodes.
 
-use holdfast::peers::{Passed, Relay};
+use holdfast_runtime::peers::{Passed, Relay};
 
 #[derive(Clone, Debug)]
 pub enum Wire {

@@ -4,20 +4,21 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast::engine::supervision::contain;
-use holdfast::engine::{
+use holdfast_cluster::Life;
+use holdfast_control::engine::supervision::contain;
+use holdfast_control::engine::{
     Mail, Output, Restore, SessionEngine, SessionInput, ShardContext, ShardEngine, SharedState, TunnelEngine,
     TunnelInput, handle_lookup, restore_tunnels,
 };
-use holdfast::io::Inbound;
-use holdfast::lns::entropy::Entropy;
-use holdfast::messages::{SessionOrder, ShardInput};
-use holdfast::metrics::Counter;
-use holdfast_cluster::Life;
+use holdfast_io::Inbound;
+use holdfast_lns::entropy::Entropy;
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::messages::{SessionOrder, ShardInput};
+use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Event;
@@ -304,7 +305,7 @@ impl Shard {
     }
 }
 
-fn frame_event(sender: Option<&Actor>, route: &holdfast::io::PppRoute, frame: Vec<u8>) -> Event {
+fn frame_event(sender: Option<&Actor>, route: &holdfast_io::PppRoute, frame: Vec<u8>) -> Event {
     let ids = (route.tunnel, route.session);
     let known = match sender {
         Some(Actor::Session(own, engine)) if *own == ids => {

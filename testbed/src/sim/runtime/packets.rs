@@ -3,21 +3,21 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use holdfast::config::Config;
-use holdfast::dataplane::downlink::{self, HEADROOM};
-use holdfast::dataplane::encapsulation::HEADER_MAX;
-use holdfast::dataplane::ipsec::{self, Channels, Interface, Payload};
-use holdfast::dataplane::uplink::{self, Policy, Uplink};
-use holdfast::dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
-use holdfast::engine::SharedState;
-use holdfast::io::Inbound;
-use holdfast::io::inbound::is_terminate_request;
-use holdfast::peers::{Frame, Passed};
-use holdfast::table::directory::TunnelFacts;
-use holdfast::table::packet_path::PacketPath;
+use holdfast_config::Config;
+use holdfast_control::engine::SharedState;
+use holdfast_dataplane::downlink::{self, HEADROOM};
+use holdfast_dataplane::encapsulation::HEADER_MAX;
+use holdfast_dataplane::ipsec::{self, Channels, Interface, Payload};
+use holdfast_dataplane::uplink::{self, Policy, Uplink};
+use holdfast_dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
+use holdfast_io::Inbound;
+use holdfast_io::inbound::is_terminate_request;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp_client::{PACKETS_PER_PING, packet};
+use holdfast_runtime::peers::{Frame, Passed};
+use holdfast_runtime::table::forwarding::packet_path::PacketPath;
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
 use super::Event;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_cluster::replica::Members;
 
 use super::{Happening, World};
-use crate::sim::dice::Dice;
 use crate::sim::node::{Death, Machine, Process};
+use crate::sim::rng::Dice;
 
 /// Interval between progress checks of a membership change.
 const LOOK: Duration = Duration::from_millis(100);

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast::metrics::Counter;
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
+use holdfast_telemetry::metrics::Counter;
 
 use super::{Happening, Sickness, World};
 use crate::sim::faults::Fault;

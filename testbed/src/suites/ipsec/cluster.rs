@@ -8,7 +8,7 @@ use holdfast_lab::Lab;
 use holdfast_lab::capture::retry;
 use holdfast_lab::image::Image;
 
-use super::bed::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
+use super::fixture::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
 
 const NODES: u8 = 3;
 
@@ -16,21 +16,21 @@ pub fn holder_dies(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut nodes = start_cluster(&lab, image)?;
     let holder = nodes.remove(find_holder(&nodes)?);
-    let captures = (0..NODES).map(|number| bed::capture(&lab, &format!("tap{number}")));
+    let captures = (0..NODES).map(|number| fixture::capture(&lab, &format!("tap{number}")));
     let captures = captures.collect::<Result<Vec<_>>>()?;
     let capture_of = |node: &Node| &captures[usize::from(node.guest.address.octets()[3] - 2)];
     // The packets from the core enter at a node that has no SA.
     holder.attract(&lab, LNS)?;
     nodes[0].attract(&lab, POOL)?;
-    let guest = bed::boot(&lab, image)?;
-    bed::start_client_charon(&guest, bed::IKEV2)?;
+    let guest = fixture::boot(&lab, image)?;
+    fixture::start_client_charon(&guest, fixture::IKEV2)?;
     initiate(&guest)?;
     let client = dial(&guest, "ada")?;
     let address = holder.explain(wait_online(&client))?;
     holder.explain(retry(|| ping(&lab, address)))?;
     nodes[0].expect("why ada", "IPsec protects the tunnel: SPI ")?;
-    let _pings = bed::keep_pinging(&lab, address)?;
-    bed::expect_only_esp(&lab, capture_of(&holder), &holder.guest, LNS)?;
+    let _pings = fixture::keep_pinging(&lab, address)?;
+    fixture::expect_only_esp(&lab, capture_of(&holder), &holder.guest, LNS)?;
 
     drop(holder);
     let (successor, other) = match find_holder(&nodes)? {
@@ -45,8 +45,8 @@ pub fn holder_dies(image: &Image) -> Result<()> {
     initiate(&guest)?;
     successor.explain(retry(|| ping(&lab, address)))?;
     client.expect_undisturbed()?;
-    bed::expect_only_esp(&lab, capture_of(successor), &successor.guest, LNS)?;
-    bed::expect_no_clear_text(&lab, capture_of(other), &other.guest, LNS).map(drop)
+    fixture::expect_only_esp(&lab, capture_of(successor), &successor.guest, LNS)?;
+    fixture::expect_no_clear_text(&lab, capture_of(other), &other.guest, LNS).map(drop)
 }
 
 fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
@@ -73,7 +73,7 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
         ] {
             node.guest.put(&folder.join(name))?;
         }
-        bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+        fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
         nodes.push(node);
     }
     nodes.iter().try_for_each(Node::start)?;

@@ -3,7 +3,7 @@
 use holdfast_host::Result;
 use holdfast_lab::guest::Guest;
 
-use super::bed::KEY;
+use super::fixture::KEY;
 
 /// Rekeys ESP after 10 s and IKE after 17 s. The margin keeps an SA from expiring on a busy machine.
 pub const SHORT_LIFETIMES: &str = "salifetime=70s ikelifetime=77s rekeymargin=60s rekeyfuzz=0%";

@@ -7,7 +7,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::bed::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
+use super::fixture::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
 use super::libreswan;
 use super::transport::{home, with_node};
 
@@ -35,7 +35,7 @@ pub fn with_pfs(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
         let [guest, _] = strongswan_clients(lab, image, node, [MIKROTIK_ADJUSTED, IKEV2_PFS])?;
         guest.check("swanctl --terminate --ike l2tp")?;
-        bed::load(&guest, &bed::client_connection(MIKROTIK))?;
+        fixture::load(&guest, &fixture::client_connection(MIKROTIK))?;
         let is_refused =
             initiate(&guest).is_err_and(|error| error.to_string().contains("NO_PROPOSAL_CHOSEN"));
         expect_that(is_refused, || "modp1024 was not refused".to_owned())
@@ -45,13 +45,13 @@ pub fn with_pfs(image: &Image) -> Result<()> {
 /// Libreswan has no command that rekeys IKEv1, so its timers do.
 pub fn libreswan_clients(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
-        bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+        fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
         for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
             // In IKEv2, Libreswan rejects the traffic selectors of transport mode behind a NAT (RFC 7296 §2.23.1).
             let guest = if ikev2 == "no" {
                 home(lab, image, 2)?
             } else {
-                bed::boot(lab, image)?
+                fixture::boot(lab, image)?
             };
             let (own, lifetimes) = (guest.address, libreswan::SHORT_LIFETIMES);
             libreswan::start(&guest)?;
@@ -125,11 +125,11 @@ fn strongswan_clients(
     node: &Node,
     proposals: [Proposals; 2],
 ) -> Result<[Guest; 2]> {
-    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
     let guests = [home(lab, image, 2)?, home(lab, image, 3)?];
     let (mut clients, mut addresses) = (Vec::new(), Vec::new());
     for ((guest, proposals), user) in guests.iter().zip(proposals).zip(["ada", "bob"]) {
-        bed::start_client_charon(guest, proposals)?;
+        fixture::start_client_charon(guest, proposals)?;
         initiate(guest)?;
         let client = dial(guest, user)?;
         addresses.push(wait_online(&client)?);
@@ -148,9 +148,9 @@ fn strongswan_clients(
 /// Checks that the SA of a client that does not rekey expires at `life_time`.
 fn expires(node: &Node, guest: &Guest) -> Result<()> {
     guest.check("swanctl --terminate --ike l2tp")?;
-    bed::load(
+    fixture::load(
         &node.guest,
-        &bed::with_setting(&node.ask("ipsec swanctl-config")?, "life_time", "5s"),
+        &fixture::with_setting(&node.ask("ipsec swanctl-config")?, "life_time", "5s"),
     )?;
     initiate(guest)?;
     retry(|| {

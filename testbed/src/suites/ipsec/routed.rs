@@ -10,7 +10,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::bed::{self, LNS, Node, POOL, dial, ping, wait_online};
+use super::fixture::{self, LNS, Node, POOL, dial, ping, wait_online};
 use super::{libreswan, rekey};
 
 /// The carrier's LAC, behind its gateway.
@@ -34,7 +34,7 @@ pub fn libreswan_gateway(image: &Image) -> Result<()> {
         libreswan::load(carrier, &ends)?;
         let connections = generate(node, own, gateway)?;
         create_interface(&node.guest, &connections)?;
-        bed::start_charon(&node.guest, &connections)?;
+        fixture::start_charon(&node.guest, &connections)?;
         node.guest.check(&format!("ip route add {LAC} dev ipsec0"))?;
         let client = dial(carrier, "ada")?;
         let address = wait_online(&client)?;
@@ -47,9 +47,9 @@ pub fn libreswan_gateway(image: &Image) -> Result<()> {
         )?;
         // Without PFS, Libreswan needs proposals without groups, as the manual says.
         libreswan::load(carrier, &format!("{ends} pfs=no"))?;
-        bed::load(
+        fixture::load(
             &node.guest,
-            &bed::with_setting(&connections, "esp_proposals", "aes256gcm16-aes128gcm16"),
+            &fixture::with_setting(&connections, "esp_proposals", "aes256gcm16-aes128gcm16"),
         )?;
         retry(traffic)?;
         rekey::twice(node, &node.guest, traffic)?;
@@ -66,14 +66,14 @@ fn with_carrier(image: &Image, play: fn(&Lab, &Node, &mut Guest) -> Result<()>) 
          user = 'we'\npassword = 'we'\n"
     );
     let node = Node::boot(&lab, image, 1, &sections)?;
-    let mut carrier = bed::boot(&lab, image)?;
+    let mut carrier = fixture::boot(&lab, image)?;
     node.attract(&lab, LNS)?;
     node.attract(&lab, POOL)?;
     lab.lns
         .ip(&format!("route add 10.99.0.0/24 via {}", carrier.address))?;
-    let capture = bed::capture(&lab, "tap0")?;
+    let capture = fixture::capture(&lab, "tap0")?;
     node.explain(play(&lab, &node, &mut carrier))?;
-    bed::expect_only_esp(&lab, &capture, &node.guest, node.guest.address)
+    fixture::expect_only_esp(&lab, &capture, &node.guest, node.guest.address)
 }
 
 fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
@@ -89,15 +89,15 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     let passive = ["start_action", "close_action", "dpd_action"]
         .iter()
         .fold(generate(node, gateway, own)?, |text, key| {
-            bed::with_setting(&text, key, "none")
+            fixture::with_setting(&text, key, "none")
         });
-    let demanding = |esp| bed::with_setting(&passive, "esp_proposals", esp);
+    let demanding = |esp| fixture::with_setting(&passive, "esp_proposals", esp);
     for (guest, connections) in [
         (&*carrier, &demanding("aes128gcm16-ecp384")),
         (&node.guest, &connections),
     ] {
         create_interface(guest, connections)?;
-        bed::start_charon(guest, connections)?;
+        fixture::start_charon(guest, connections)?;
     }
     let route = |verb: &str| {
         node.guest
@@ -109,7 +109,7 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     retry(|| ping(lab, address))?;
     node.expect("tunnels", "through ipsec0")?;
 
-    let _pings = bed::keep_pinging(lab, address)?;
+    let _pings = fixture::keep_pinging(lab, address)?;
     route("del")?;
     node.expect("why ada", "has no route through an IPsec interface")?;
     expect_that(ping(lab, address).is_err(), || {
@@ -125,19 +125,19 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     })?;
     rekey::twice(node, &node.guest, traffic)?;
     // The gateway closes the SA and refuses the next one. Then it accepts one without PFS.
-    bed::load(carrier, &demanding("aes128-md5"))?;
+    fixture::load(carrier, &demanding("aes128-md5"))?;
     carrier.check(&format!("swanctl --terminate --ike {CONNECTION}"))?;
     retry(|| {
         expect_that(node.guest.read("charon.log").contains("N(NO_PROP)"), || {
             "the gateway has refused nothing".to_owned()
         })
     })?;
-    bed::load(carrier, &demanding("aes128gcm16"))?;
+    fixture::load(carrier, &demanding("aes128gcm16"))?;
     carrier.check(&format!("swanctl --terminate --ike {CONNECTION}"))?;
     retry(traffic)?;
     rekey::twice(node, &node.guest, traffic)?;
-    bed::crash_charon(&node.guest)?;
-    bed::start_charon(&node.guest, &connections)?;
+    fixture::crash_charon(&node.guest)?;
+    fixture::start_charon(&node.guest, &connections)?;
     retry(|| node.guest.check("swanctl --list-sas | grep INSTALLED"))?;
     retry(traffic)?;
     client.expect_undisturbed()

@@ -11,7 +11,7 @@ use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::{LNS_ADDRESS as ROUTER, Lab};
 
-use super::bed::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
+use super::fixture::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
 use super::rekey;
 
 const PROFILE: &str = "[[lac]]\nname = 'remote'\nhost_name = '*'\nipsec = 'required'\n";
@@ -31,17 +31,21 @@ pub fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) ->
     let node = Node::boot(&lab, image, 1, PROFILE)?;
     node.attract(&lab, LNS)?;
     node.attract(&lab, POOL)?;
-    let capture = bed::capture(&lab, "tap0")?;
+    let capture = fixture::capture(&lab, "tap0")?;
     node.start()?;
     start_nat(&lab)?;
     node.explain(test(&lab, &node))?;
-    bed::expect_only_esp(&lab, &capture, &node.guest, LNS)
+    fixture::expect_only_esp(&lab, &capture, &node.guest, LNS)
 }
 
 fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
-    let guests = [home(lab, image, 2)?, home(lab, image, 3)?, bed::boot(lab, image)?];
+    let guests = [
+        home(lab, image, 2)?,
+        home(lab, image, 3)?,
+        fixture::boot(lab, image)?,
+    ];
     node.expect("status", "no IKE daemon listens")?;
-    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
 
     // This client dials before it has an SA, and connects with a later retransmission.
     let eve = dial(&guests[2], "eve")?;
@@ -49,10 +53,10 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     node.expect("status", "tunnels    none")?;
     for (guest, proposals) in guests
         .iter()
-        .zip([bed::WINDOWS, bed::IKEV2_PFS, bed::IKEV2])
+        .zip([fixture::WINDOWS, fixture::IKEV2_PFS, fixture::IKEV2])
         .rev()
     {
-        bed::start_client_charon(guest, proposals)?;
+        fixture::start_client_charon(guest, proposals)?;
         initiate(guest)?;
     }
     let clients = [dial(&guests[0], "ada")?, dial(&guests[1], "bob")?, eve];
@@ -72,7 +76,7 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
 
     let _pings = addresses
         .iter()
-        .map(|address| bed::keep_pinging(lab, *address))
+        .map(|address| fixture::keep_pinging(lab, *address))
         .collect::<Result<Vec<_>>>()?;
     rekey::expect_left_to_clients(node)?;
     rekey::twice(node, &guests[1], || ping(lab, addresses[1]))?;
@@ -97,8 +101,8 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
              encap espinudp 4500 9 0.0.0.0",
         1
     ))?;
-    bed::crash_charon(&node.guest)?;
-    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::crash_charon(&node.guest)?;
+    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
     ping_all()?;
     // Add a stale policy, as a client with another L2TP port would leave. The kernel's timestamps are in
     // seconds.
@@ -133,11 +137,11 @@ fn lose_association(lab: &Lab, node: &Node, client: &Client<'_>, address: Ipv4Ad
 /// Kills charon and flushes the kernel's SAs and policies. The new charon assigns the same marks to different
 /// clients.
 fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
-    bed::crash_charon(&node.guest)?;
+    fixture::crash_charon(&node.guest)?;
     node.guest
         .check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
     node.expect("status", "3 tunnels, 3 without an SA or route")?;
-    bed::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
     for guest in clients {
         guest.check("swanctl --terminate --force --ike l2tp")?;
         initiate(guest)?;
@@ -156,7 +160,7 @@ fn start_nat(lab: &Lab) -> Result<()> {
 
 /// Boots a guest behind the NAT.
 pub fn home(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
-    let mut guest = bed::boot(lab, image)?;
+    let mut guest = fixture::boot(lab, image)?;
     let [a, b, c, _] = HOME_ROUTER.octets();
     guest.take_address(Ipv4Addr::new(a, b, c, host))?;
     guest.check(&format!("ip route replace default via {HOME_ROUTER}"))?;

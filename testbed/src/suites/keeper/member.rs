@@ -12,7 +12,7 @@ use holdfast_lab::{cleanup, node_api};
 use tempfile::TempDir;
 
 use super::FEW;
-use super::stage::{Node, Stage, bed, settings, wait_for};
+use super::fixture::{Node, Stage, bed, settings, wait_for};
 
 pub fn stragglers(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast::api::EthernetInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
@@ -12,8 +11,9 @@ use holdfast_lab::ethernet::{BROADCAST, Mac, Port, cable, expect_state, frame, t
 use holdfast_lab::freeradius::{self, FreeRadius};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_management::api::EthernetInfo;
 
-use super::bed::{Bed, LAC, SECRET, restart};
+use super::topology::{Bed, LAC, SECRET, restart};
 
 const HOSTS: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::emulated::Machine;
 use holdfast_lab::error::expect_that;
+use holdfast_lab::qemu_machine::Machine;
 
 use crate::suites::cargo::transcribe;
 

@@ -13,7 +13,7 @@ use holdfast_lab::ethernet::{cable, start_qemu};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::Settings;
 
-use super::bed::Bed;
+use super::topology::Bed;
 
 /// Holdfast's keys, and QEMU's options for the same pseudowire.
 type Wire = (&'static str, &'static str);

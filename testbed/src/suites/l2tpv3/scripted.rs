@@ -16,7 +16,7 @@ use holdfast_protocol::avp::Accm;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::iana::circuit_status;
 
-use super::bed::{Bed, LAC, SECRET, restart};
+use super::topology::{Bed, LAC, SECRET, restart};
 
 /// The name that [`ScriptedLac`] gives the first subscriber of tunnel 1.
 const USER: &str = "[ppp]\nauth = [\"pap\"]\n\n[[user]]\nname = \"257\"\npassword = \"pw\"\n";

@@ -10,7 +10,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
-use super::bed::{Bed, LAC, SECRET, printed};
+use super::topology::{Bed, LAC, SECRET, printed};
 
 /// The keys of each site, and what `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [

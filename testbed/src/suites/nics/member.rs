@@ -1,19 +1,19 @@
-//! Controls and inspects one node of the [`Bed`](super::bed::Bed).
+//! Controls and inspects one node of the [`Bed`](super::topology::Bed).
 
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast::api::FastPathStatus;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_management::api::FastPathStatus;
 use serde_json::Value;
 
-use super::bed::Wiring;
+use super::topology::Wiring;
 use crate::suites::keeper::wait_for;
 
 /// A node in its own network namespace.

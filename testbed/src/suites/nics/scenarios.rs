@@ -5,13 +5,13 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast::io::netlink::Untracked;
 use holdfast_host::{Error, Result};
+use holdfast_io::netlink::Untracked;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Simulator};
 
-use super::bed::{Bed, Wiring};
 use super::member::Member;
+use super::topology::{Bed, Wiring};
 use crate::suites::keeper::{wait_for, wait_within};
 
 /// Allows three nodes to attach one after another. The leader reserves each turn for 15 seconds longer than

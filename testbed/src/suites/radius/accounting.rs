@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast::aaa::accounting::interim;
-use holdfast::aaa::radius::dictionary::attribute;
-use holdfast::aaa::radius::{Code, Packet};
+use holdfast_aaa::accounting::interim;
+use holdfast_aaa::radius::{Code, Packet};
+use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
 use holdfast_lab::load_generator::{Command, HangUp, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::signal::Signal;
 
-use super::script::{Request, Server};
-use super::stage::{Stage, server};
-use super::{Test, script as scripted};
+use super::fixture::{Stage, server};
+use super::mock_server::{Request, Server};
+use super::{Test, mock_server as scripted};
 
 pub(super) const TESTS: &[Test] = &[
     Test {

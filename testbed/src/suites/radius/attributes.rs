@@ -8,7 +8,7 @@ use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use serde_json::{Value, json};
 
 use super::Test;
-use super::stage::{Stage, server};
+use super::fixture::{Stage, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {

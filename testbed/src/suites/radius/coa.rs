@@ -11,7 +11,7 @@ use holdfast_lab::load_generator::Authentication;
 use holdfast_lab::radclient;
 
 use super::Test;
-use super::stage::{Stage, server};
+use super::fixture::{Stage, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {

@@ -8,7 +8,7 @@ use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
 use holdfast_lab::load_generator::{Authentication, SessionState};
 
 use super::Test;
-use super::stage::{Stage, server};
+use super::fixture::{Stage, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {

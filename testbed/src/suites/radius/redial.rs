@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use holdfast::aaa::radius::dictionary::attribute;
-use holdfast::aaa::radius::{Code, Packet};
+use holdfast_aaa::radius::{Code, Packet};
+use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{Authentication, Command, HangUp, SessionState};
 
 use super::Test;
-use super::script::{Reply, Request, SECRET, Server};
-use super::stage::{Stage, dial, server};
+use super::fixture::{Stage, dial, server};
+use super::mock_server::{Reply, Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "a redial gets in at once, and nobody else in the place of who is there",

@@ -3,13 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
-use holdfast::api::types::SessionInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::dialup::{Client, Interface};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{BEHIND_ADDRESS, Lab};
+use holdfast_management::api::types::SessionInfo;
 
 use super::{connect, explain, ping_host_behind, subscriber};
 

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdfast::api::SiteInfo;
 use holdfast_host::command::own_program;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
@@ -18,6 +17,7 @@ use holdfast_lab::node_config::{self, NodeUnderTest};
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::topology::Veth;
 use holdfast_lab::{BEHIND_ADDRESS, Lab};
+use holdfast_management::api::SiteInfo;
 
 use super::explain;
 use super::traffic::{ping_from, ping_from_behind};

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::behind::Transfer;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::server::{Server, Settings, USERS};
+use holdfast_lab::tcp_transfer::Transfer;
 use holdfast_lab::{BEHIND_ADDRESS, Lab};
 
 use super::{connect, explain, ping_host_behind, subscriber};

@@ -1,13 +1,13 @@
 //! The fixture's LNS process: drives the daemon's engines, delivers proposals to the table, and simulates
 //! crashes and restarts.
 
-use holdfast::aaa::radius::dictionary::attribute;
-use holdfast::aaa::radius::{Builder, Code};
-use holdfast::io::radius::{Answer, Taker};
-use holdfast::table::ReplyTo;
-use holdfast::table::engine::Step;
+use holdfast_aaa::radius::{Builder, Code};
 use holdfast_cluster::replica::Transport;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_runtime::radius_sockets::{Answer, Taker};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::engine::Step;
 use holdfast_testbed::sim::runtime::{Event, Start};
 
 use super::*;

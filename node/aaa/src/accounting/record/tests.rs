@@ -38,7 +38,7 @@ fn session() -> SessionRow {
         peer: vec![0, 0, 0, 0, 0, 0, 0, 9],
         ..NcpRow::default()
     };
-    let net = |text: &str| crate::lns::granted::prefix(text.parse().expect("a network"));
+    let net = |text: &str| holdfast_lns::rows::grant_row::prefix(text.parse().expect("a network"));
     let ppp = PppRow {
         user: b"ann".to_vec(),
         ncps: vec![ipv6cp],

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_planted_bugs::{Bug, is_planted};
 
-use super::left_out::LeftOut;
+use super::record_backoff::LeftOut;
 use super::{Key, RETRY_MAX, RETRY_MIN, Sender, ServerGroup, Silence};
 
 impl Sender {

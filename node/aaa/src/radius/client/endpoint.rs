@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use holdfast_config::Requirement;
+
+use super::congestion_window::Window;
+use super::fair_queue::Turns;
 use super::health::{Event, Health};
+use super::identifiers::{Slot, Slots};
 use super::settings::{EndpointSettings, Purpose};
-use super::slots::{Slot, Slots};
-use super::turns::Turns;
-use super::window::Window;
-use crate::config::Requirement;
-use crate::radius::authenticator;
-use crate::radius::{Code, Packet, Unverified, verify_reply};
+use crate::radius::{Code, Packet, Unverified, authenticator, verify_reply};
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +23,7 @@ pub(super) enum Use {
     /// A request, identified by its token.
     Exchange(u64),
     Probe,
-    /// This and the next variant are the reachability checks of [`super::reach`].
+    /// This and the next variant are the reachability checks of [`super::reachability`].
     StatusCheck,
     LoginCheck,
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_config::Transport;
+
 use super::endpoint::{Endpoint, EndpointId, Open, Use};
 use super::health::{Event, Health};
-use super::slots::Slot;
+use super::identifiers::Slot;
 use super::{Ask, Client, Discarded, LONGEST_WAIT, Output, Random, Timer};
-use crate::config::Transport;
 
 /// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
 /// starting up.

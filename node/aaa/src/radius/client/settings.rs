@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::config::{Config, RadiusConfig, Requirement, Secret, Transport};
+use holdfast_config::{Config, RadiusConfig, Requirement, Secret, Transport};
+
 use crate::radius::request::NasIdentity;
 
 /// All settings of the RADIUS client. A reload replaces them.

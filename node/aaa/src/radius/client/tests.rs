@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_config::{Requirement, Secret, Transport};
 use holdfast_ppp::{AuthRequest, Credential, Secret as Password};
 use holdfast_protocol::TunnelId;
 
 use super::*;
-use crate::config::{Requirement, Secret, Transport};
 use crate::radius::request::SessionFacts;
 use crate::radius::{Builder, Code, Packet, verify_request};
 
-mod crowd;
-mod streams;
+mod login_storm;
+mod tls_connections;
 
 const SECRET: &[u8] = b"s3cret";
 
@@ -505,12 +505,12 @@ fn the_same_question_joins_and_another_one_takes_its_place() {
 #[test]
 fn who_finds_no_room_waits_for_his_turn() {
     let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    let first = window::AT_FIRST as u64;
+    let first = congestion_window::AT_FIRST as u64;
     for token in 0..first {
         bench.ask(ask(token, "bob")).expect("taken");
     }
     let sent = bench.sent();
-    assert_eq!(sent.len(), window::AT_FIRST);
+    assert_eq!(sent.len(), congestion_window::AT_FIRST);
     let somebody = Arc::new(());
     for token in first..first + 3 {
         let wanted = (token == first).then(|| Arc::downgrade(&somebody));
@@ -535,7 +535,7 @@ fn who_finds_no_room_waits_for_his_turn() {
 #[test]
 fn who_waits_for_a_server_that_falls_silent_is_asked_elsewhere() {
     let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    let first = window::AT_FIRST as u64;
+    let first = congestion_window::AT_FIRST as u64;
     for token in 0..=first {
         bench.ask(ask(token, "bob")).expect("taken");
     }

@@ -5,11 +5,12 @@ mod billing;
 
 use std::path::Path;
 
+use holdfast_config::Config;
+use holdfast_config::radius_attributes::table;
+use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::{Direction, FilterSet, Flow};
+
 use super::*;
-use crate::attributes::table;
-use crate::config::Config;
-use crate::dataplane::filter::flow::Transport;
-use crate::dataplane::filter::{Direction, FilterSet, Flow};
 use crate::radius::Builder;
 use crate::{Filters, Policies};
 

@@ -1,12 +1,12 @@
 //! Parses the attributes that enable MPPE and carry its keys (RFC 2548 §2.4).
 
+use holdfast_config::radius_attributes::{Direction, Mppe};
+use holdfast_lns::subscriber_profile::Profile;
 use holdfast_ppp::mppe::{Keys, Mode};
 use zeroize::Zeroizing;
 
-use crate::attributes::{Direction, Mppe};
-use crate::lns::profile::Profile;
 use crate::radius::Attribute;
-use crate::radius::findings::{Finding, Outcome};
+use crate::radius::attribute_results::{Finding, Outcome};
 
 /// The values of MS-MPPE-Encryption-Policy.
 pub const ALLOWED: u32 = 1;

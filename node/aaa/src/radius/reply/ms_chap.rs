@@ -1,6 +1,7 @@
 //! Microsoft's attributes that carry the result of MS-CHAPv2 (RFC 2548).
 
-use crate::radius::dictionary::vendor::{self, microsoft};
+use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
+
 use crate::radius::{Attribute, Packet, WrongValue};
 
 /// Length of the MS-CHAPv2 authenticator response: `S=` and 40 hexadecimal digits (RFC 2759 §5).

@@ -2,10 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use holdfast_lns::subscriber_profile::Route;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use crate::lns::profile::Route;
-use crate::radius::findings::Outcome;
+use crate::radius::attribute_results::Outcome;
 use crate::radius::unsupported::is_main_vrf;
 use crate::radius::{Attribute, WrongValue};
 

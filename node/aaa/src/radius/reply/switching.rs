@@ -3,10 +3,11 @@
 //! A server that names an LNS often accepts the whole realm without checking the password, since that LNS will. So a
 //! reply that asks for tunnelling in any form is switched or rejected, and never served locally (RFC 2868 §3.1).
 
-use crate::attributes::Action;
-use crate::lns::profile::NextLns;
-use crate::radius::findings::{Finding, Outcome};
-use crate::radius::tunnels::{self, VPDN_KEYS};
+use holdfast_config::radius_attributes::Action;
+use holdfast_lns::subscriber_profile::NextLns;
+
+use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::tunnel_attributes::{self, VPDN_KEYS};
 
 const SWITCHED_OFF: &str = "[aaa] forward is false, so the session is served locally";
 const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L2TP endpoint";
@@ -24,7 +25,7 @@ pub fn read(findings: &mut [Finding<'_>], may_switch: bool) -> Vec<NextLns> {
             .for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHED_OFF));
         return Vec::new();
     }
-    let (next, wrong) = tunnels::read(findings.iter().map(|finding| finding.item.whole));
+    let (next, wrong) = tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));
     for (place, why) in &wrong {
         findings[*place].outcome = match next.is_empty() {
             true => Outcome::Rejected(why),

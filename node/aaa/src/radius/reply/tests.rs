@@ -3,13 +3,13 @@
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Service};
 use ipnet::IpNet;
 use proptest::prelude::*;
 
-use super::network::{NAS_PICKS, ROUTES_MAX, USER_PICKS};
+use super::addresses::{NAS_PICKS, ROUTES_MAX, USER_PICKS};
 use super::*;
 use crate::Policies;
-use crate::lns::profile::{Assignment, PrefixAssignment, Service};
 use crate::radius::Builder;
 
 fn asked() -> Asked<'static> {
@@ -504,7 +504,7 @@ fn rules_that_a_server_brings_along() {
 proptest! {
     #[test]
     fn any_cisco_pair_is_read(
-        key in prop::sample::select(crate::attributes::table::all().map(|(known, _)| known.key).filter(|key| !key.is_empty()).collect::<Vec<_>>()),
+        key in prop::sample::select(holdfast_config::radius_attributes::table::all().map(|(known, _)| known.key).filter(|key| !key.is_empty()).collect::<Vec<_>>()),
         words in "( ?(permit|deny|any|host|tcp|icmp|eq|range|input|output|in|add-class\\(sub,\\(|shape\\(|\\)|[0-9]{1,7}|10\\.0\\.0\\.[0-9]|\\PC)){0,9}",
     ) {
         let separator = if key.contains('=') { ' ' } else { '=' };

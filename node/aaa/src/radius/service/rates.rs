@@ -1,8 +1,9 @@
 //! Combines the rate limits of one packet into one for each direction.
 
-use crate::attributes::Direction::{self, Down, Up};
-use crate::radius::findings::Outcome;
-use crate::radius::rate::{self, CiscoLimit, Limit, Traffic};
+use holdfast_config::radius_attributes::Direction::{self, Down, Up};
+
+use crate::radius::attribute_results::Outcome;
+use crate::radius::rate_formats::{self, CiscoLimit, Limit, Traffic};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
 const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
@@ -70,7 +71,7 @@ impl Rates {
         if line.traffic != Traffic::All {
             return self.partial.push((self.source.place, line));
         }
-        let lowest = rate::lower(self.cisco[line.direction as usize], line.limit);
+        let lowest = rate_formats::lower(self.cisco[line.direction as usize], line.limit);
         if lowest != line.limit {
             return self.overridden.push(self.source.place);
         }

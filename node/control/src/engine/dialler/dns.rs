@@ -2,12 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use holdfast_lns::dialling::dns_cache::Lookup;
+use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
+
 use super::endpoints;
 use crate::engine::{Output, ShardContext, SharedState};
-use crate::lns::endpoint::Endpoint;
-use crate::lns::names::Lookup;
-use crate::metrics::Counter;
-use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
 

@@ -3,15 +3,15 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use holdfast_config::{BY_RADIUS, Config, Digest, ForwardConfig, PseudowireConfig, SiteConfig};
+use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::dialling::endpoint_health::{Destination, Offer};
+use holdfast_lns::rows::ethernet::PREFIX;
+use holdfast_lns::subscriber_profile::{NextLns, Priority};
+use holdfast_lns::switching::relayed_avps::Told;
 use holdfast_protocol::v3;
 
-use crate::config::{BY_RADIUS, Config, Digest, ForwardConfig, PseudowireConfig, SiteConfig};
 use crate::engine::accept;
-use crate::lns::endpoint::Endpoint;
-use crate::lns::endpoints::{Destination, Offer};
-use crate::lns::ethernet::PREFIX;
-use crate::lns::passing::Told;
-use crate::lns::profile::{NextLns, Priority};
 
 /// Site and pseudowire calls have no subscriber whose details could be relayed.
 const NOTHING: Told = Told {

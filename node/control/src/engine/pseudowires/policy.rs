@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{EthernetRow, Service};
+use holdfast_config::{Config, PseudowireConfig};
+use holdfast_lns::rows::ethernet::{Circuit, PREFIX};
+use holdfast_lns::rows::v3::remote_end_text;
+use holdfast_lns::tunnel::{CallRefusal, CircuitPolicy};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::v3::Pseudowire;
 use holdfast_protocol::v3::iana::call_result::UNSUPPORTED_TYPE;
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
-use crate::config::{Config, PseudowireConfig};
 use crate::engine::SharedState;
-use crate::lns::ethernet::{Circuit, PREFIX};
-use crate::lns::tunnel::{CallRefusal, CircuitPolicy};
-use crate::lns::v3::remote_end_text;
-use crate::table::directory::TunnelFacts;
 
 /// The policy of one tunnel. It reads the configuration for each request, so that a reload applies to existing tunnels.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use holdfast_cluster::limits::EXPIRY_FROM;
+use holdfast_lns::rows::expiry;
+use holdfast_lns::subscriber_profile::Profile;
 use holdfast_ppp::Cause;
 
 use super::SessionEngine;
-use crate::lns::expiry;
-use crate::lns::profile::Profile;
 
 impl SessionEngine {
     /// See [`expiry::wait`]. `None` unless the session is online and has a date that it has not acted on.

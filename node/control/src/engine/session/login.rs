@@ -11,22 +11,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_aaa::radius::client::Discarded;
 use holdfast_cluster::records::Why;
+use holdfast_lns::reason;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::session::{Denial, Grant, Phase, Progress};
+use holdfast_lns::tunnel::SessionRequest;
 use holdfast_ppp::AuthRequest;
+use holdfast_runtime::messages::{Answered, SessionOrder};
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
-use crate::aaa::radius::client::Discarded;
-use crate::engine::redial::{self, Next, Settling};
-use crate::engine::traced::Said;
-use crate::engine::{Mail, Output, authentication, sites};
-use crate::lns::kind::SessionKind;
-use crate::lns::reason;
-use crate::lns::session::{Denial, Grant, Phase, Progress};
-use crate::lns::tunnel::SessionRequest;
-use crate::logging::Escaped;
-use crate::messages::{Answered, SessionOrder};
-use crate::metrics::Counter;
-use crate::throttled;
+use crate::engine::login::authentication;
+use crate::engine::login::subscriber_redial::{self, Next, Settling};
+use crate::engine::trace_events::Said;
+use crate::engine::{Mail, Output, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::session::login";
 
@@ -202,7 +203,8 @@ impl SessionEngine {
         let Some(core) = self.core.as_ref().filter(|_| self.call.is_none()) else {
             return Duration::ZERO;
         };
-        let (call, delay) = redial::turn(&self.shard.shared, self.tunnel, core.row(), &request.name);
+        let (call, delay) =
+            subscriber_redial::turn(&self.shard.shared, self.tunnel, core.row(), &request.name);
         self.call = Some(call);
         if delay.is_zero() {
             return delay;
@@ -227,7 +229,7 @@ impl SessionEngine {
     }
 
     fn settle_earlier(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
-        let probe = |core: &crate::lns::session::Session| {
+        let probe = |core: &holdfast_lns::session::Session| {
             Settling::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
         };
         match self.core().and_then(probe) {

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows::session_kind::{self, SessionKind};
+use holdfast_lns::session::Session;
+use holdfast_lns::tunnel::{RefusedSession, SessionRequest};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
+use holdfast_runtime::messages::TunnelOrder;
 
 use super::SessionEngine;
+use crate::engine::login::authorization;
+use crate::engine::sites;
 use crate::engine::supervision::contain;
-use crate::engine::{sites, subscriber};
-use crate::lns::kind::{self, SessionKind};
-use crate::lns::session::Session;
-use crate::lns::tunnel::{RefusedSession, SessionRequest};
-use crate::messages::TunnelOrder;
 
 /// A session without a core repeats its request to the tunnel after this long.
 const RETRY: Duration = Duration::from_secs(1);
@@ -54,7 +55,7 @@ impl SessionEngine {
         // Without a row, the call is being cleared.
         let Some(row) = refused.row else { return };
         if matches!(refused.refusal, Refusal::Address { .. }) {
-            subscriber::address_refused(&self.shard.shared, self.tunnel, self.id);
+            authorization::address_refused(&self.shard.shared, self.tunnel, self.id);
         }
         self.refusals += u32::from(!row.is_open());
         self.begins_anew = true;
@@ -84,7 +85,7 @@ impl SessionEngine {
         if std::mem::take(&mut self.begins_anew) {
             self.request(SessionRequest::BegunAnew);
         }
-        if kind::may_be_switched(&row) && self.goes_onward(&row, proxy) {
+        if session_kind::may_be_switched(&row) && self.goes_onward(&row, proxy) {
             return;
         }
         // A request for sequence numbers may have been lost with an earlier core.
@@ -133,8 +134,9 @@ impl SessionEngine {
         let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
         let timers = self.shard.shared.cluster.as_ref().map(|cluster| cluster.timers());
         let from = taken.monotonic + timers.unwrap_or_default().former_owner();
-        let waits =
-            kind::is_connecting(row) && row.created_ms <= taken.table_ms && self.shard.now().monotonic < from;
+        let waits = session_kind::is_connecting(row)
+            && row.created_ms <= taken.table_ms
+            && self.shard.now().monotonic < from;
         waits.then_some(from)
     }
 }

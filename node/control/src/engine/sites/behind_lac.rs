@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_cluster::Initiator;
+use holdfast_config::SiteConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::messages::TunnelOrder;
+use holdfast_telemetry::metrics::Counter;
 
 use super::{Attempts, close, gives_way_to_peer, hindrance, is_called_by_peer, is_here, open_session};
-use crate::config::SiteConfig;
 use crate::engine::{ShardContext, SharedState};
-use crate::messages::TunnelOrder;
-use crate::metrics::Counter;
 
 /// The length of a tunnel's turn. It does not divide the maximum redial delay, so that every tunnel is
 /// eventually tried.

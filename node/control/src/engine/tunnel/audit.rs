@@ -1,19 +1,19 @@
-//! Runs the [audit](crate::lns::ride_through::audit) of a tunnel whose control messages may have been discarded.
+//! Runs the [audit](holdfast_lns::ride_through::audit) of a tunnel whose control messages may have been discarded.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use holdfast_cluster::limits::RIDE_THROUGH_FROM;
+use holdfast_lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::{code, protocol};
 use holdfast_protocol::{SessionId, SessionIds};
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
 
 use super::TunnelEngine;
 use crate::engine::{SharedState, session};
-use crate::lns::kind::SessionKind;
-use crate::lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
-use crate::metrics::Counter;
-use crate::throttled;
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::audit";
 

@@ -2,19 +2,19 @@
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_lns::reason;
+use holdfast_lns::tunnel::{CallRefusal, Occurrence, RefusedSession};
+use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::iana::stop_result;
+use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::table::ended_calls::{Event, TurnedAway};
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::{names, throttled};
 
 use super::TunnelEngine;
-use crate::engine::{accept, dialler, traced, v3};
-use crate::lns::reason;
-use crate::lns::tunnel::{CallRefusal, Occurrence, RefusedSession};
-use crate::logging::Escaped;
-use crate::messages::SessionOrder;
-use crate::metrics::{Counter, Limit};
-use crate::support::words;
-use crate::table::over::{Event, TurnedAway};
-use crate::{names, throttled};
+use crate::engine::{accept, dialler, trace_events, v3};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::report";
 
@@ -75,7 +75,7 @@ impl TunnelEngine {
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
-        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = words::tunnel_end(reason), "tunnel closed");
+        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = disconnect_reasons::tunnel_end(reason), "tunnel closed");
     }
 
     pub(super) fn on_circuit_up(&self, session: holdfast_protocol::SessionId) {
@@ -100,7 +100,7 @@ impl TunnelEngine {
     pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
         let shared = &self.shard.shared;
         if shared.table.published().tracer.is_active() {
-            traced::note_control(shared, self.id, came, datagram);
+            trace_events::note_control(shared, self.id, came, datagram);
         }
     }
 

@@ -6,24 +6,23 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_lns::rows::session_kind::{self, SessionKind};
+use holdfast_lns::terminate_cause;
+use holdfast_lns::tunnel::{Birth, StoredRows, Tunnel, tie_breaker};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::{SessionId, Settings, TunnelId};
+use holdfast_runtime::messages::Image;
+use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_telemetry::metrics::Counter;
 
 use super::{TunnelEngine, stop_sessions};
-use crate::engine::numbers::ConfiguredNumbers;
+use crate::engine::called_numbers::ConfiguredNumbers;
 use crate::engine::pseudowires::ConfiguredCircuits;
 use crate::engine::shard::reclaim_tunnel;
 use crate::engine::supervision::contain;
 use crate::engine::{TimerKey, accept, dialler, sites};
-use crate::lns::kind::{self, SessionKind};
-use crate::lns::terminate_cause;
-use crate::lns::tunnel::StoredRows;
-use crate::lns::tunnel::{Birth, Tunnel, tie_breaker};
-use crate::messages::Image;
-use crate::metrics::Counter;
-use crate::table::directory::Directory;
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
 
@@ -125,8 +124,9 @@ impl TunnelEngine {
                 .binary_search_by_key(&id, |row| row.session_id)
                 .is_err()
         });
-        let begun =
-            |row: &&Arc<SessionRow>| row.state() == SessionState::Connected && kind::is_connecting(row);
+        let begun = |row: &&Arc<SessionRow>| {
+            row.state() == SessionState::Connected && session_kind::is_connecting(row)
+        };
         self.begun = image
             .sessions
             .iter()

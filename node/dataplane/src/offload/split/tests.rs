@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::samples::large::Flow;
+use crate::samples::gso_packet::Flow;
 
 fn split(header: &VnetHeader, packet: &[u8]) -> Result<Vec<Vec<u8>>, DropReason> {
     let split = Split::new(header, packet)?;

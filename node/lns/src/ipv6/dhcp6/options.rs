@@ -4,35 +4,35 @@ use ipnet::Ipv6Net;
 
 /// Codes (IANA "DHCPv6 Option Codes").
 pub(super) mod code {
-    pub(in super::super) const CLIENT_ID: u16 = 1;
-    pub(in super::super) const SERVER_ID: u16 = 2;
-    pub(in super::super) const IA_NA: u16 = 3;
-    pub(in super::super) const IA_TA: u16 = 4;
-    pub(in super::super) const IA_ADDRESS: u16 = 5;
-    pub(in super::super) const REQUESTED: u16 = 6;
-    pub(in super::super) const PREFERENCE: u16 = 7;
-    pub(in super::super) const ELAPSED_TIME: u16 = 8;
-    pub(in super::super) const STATUS: u16 = 13;
-    pub(in super::super) const RAPID_COMMIT: u16 = 14;
-    pub(in super::super) const NAME_SERVERS: u16 = 23;
-    pub(in super::super) const IA_PD: u16 = 25;
-    pub(in super::super) const IA_PREFIX: u16 = 26;
+    pub(in crate::ipv6::dhcp6) const CLIENT_ID: u16 = 1;
+    pub(in crate::ipv6::dhcp6) const SERVER_ID: u16 = 2;
+    pub(in crate::ipv6::dhcp6) const IA_NA: u16 = 3;
+    pub(in crate::ipv6::dhcp6) const IA_TA: u16 = 4;
+    pub(in crate::ipv6::dhcp6) const IA_ADDRESS: u16 = 5;
+    pub(in crate::ipv6::dhcp6) const REQUESTED: u16 = 6;
+    pub(in crate::ipv6::dhcp6) const PREFERENCE: u16 = 7;
+    pub(in crate::ipv6::dhcp6) const ELAPSED_TIME: u16 = 8;
+    pub(in crate::ipv6::dhcp6) const STATUS: u16 = 13;
+    pub(in crate::ipv6::dhcp6) const RAPID_COMMIT: u16 = 14;
+    pub(in crate::ipv6::dhcp6) const NAME_SERVERS: u16 = 23;
+    pub(in crate::ipv6::dhcp6) const IA_PD: u16 = 25;
+    pub(in crate::ipv6::dhcp6) const IA_PREFIX: u16 = 26;
     /// Every client must request this option (RFC 8415 §21.24).
-    pub(in super::super) const SOLICIT_PACE: u16 = 82;
+    pub(in crate::ipv6::dhcp6) const SOLICIT_PACE: u16 = 82;
 
     /// Returns whether the option is an identity association.
-    pub(in super::super) const fn is_association(code: u16) -> bool {
+    pub(in crate::ipv6::dhcp6) const fn is_association(code: u16) -> bool {
         matches!(code, IA_NA | IA_TA | IA_PD)
     }
 }
 
 /// Status codes (RFC 8415 §21.13).
 pub(super) mod status {
-    pub(in super::super) const SUCCESS: u16 = 0;
-    pub(in super::super) const NO_ADDRESSES: u16 = 2;
-    pub(in super::super) const NO_BINDING: u16 = 3;
-    pub(in super::super) const NOT_ON_LINK: u16 = 4;
-    pub(in super::super) const NO_PREFIX: u16 = 6;
+    pub(in crate::ipv6::dhcp6) const SUCCESS: u16 = 0;
+    pub(in crate::ipv6::dhcp6) const NO_ADDRESSES: u16 = 2;
+    pub(in crate::ipv6::dhcp6) const NO_BINDING: u16 = 3;
+    pub(in crate::ipv6::dhcp6) const NOT_ON_LINK: u16 = 4;
+    pub(in crate::ipv6::dhcp6) const NO_PREFIX: u16 = 6;
 }
 
 /// A validated sequence of options.

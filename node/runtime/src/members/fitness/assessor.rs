@@ -4,7 +4,7 @@
 //! A node is unfit only while a healthy member has a strict subset of its deficiencies. That is a partial
 //! order, so some member always stays fit, and a fault that all members share moves no groups.
 
-mod routes;
+mod accounting_routes;
 #[cfg(test)]
 mod tests;
 
@@ -14,10 +14,11 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::routes::Route;
+pub use self::accounting_routes::Route;
+use holdfast_aaa::radius::client::Purpose;
+use holdfast_aaa::radius::client::reachability::{GAP_MAX, REPLY_TIMEOUT, Reach, Service};
+
 use super::Lack;
-use crate::aaa::radius::client::Purpose;
-use crate::aaa::radius::client::reach::{GAP_MAX, REPLY_TIMEOUT, Reach, Service};
 
 /// How long a member's fitness report is valid.
 const NOTE_LIFETIME: Duration = Duration::from_secs(3);
@@ -105,7 +106,7 @@ pub struct Assessor {
     had_radius: bool,
     /// The members that were seen without RADIUS servers while this node had none either.
     were_without_radius: BTreeSet<NodeId>,
-    routes: routes::State,
+    routes: accounting_routes::State,
     outranked_since: Option<Duration>,
     last_unfit: Option<Duration>,
     has_given_up_groups: bool,

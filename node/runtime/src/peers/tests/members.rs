@@ -1,11 +1,11 @@
 //! Tests of the traffic between legitimate members.
 
 use holdfast_cluster::NodeId;
+use holdfast_config::MemberAddress;
+use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::net::TcpListener;
 
-use super::world::{Event, World, hello, identity, runtime, valid, wait};
-use crate::config::MemberAddress;
-use crate::metrics::{Counter, Limit};
+use super::fixture::{Event, World, hello, identity, runtime, valid, wait};
 use crate::peers::limits::{
     DATAGRAM_OCTETS_MAX, FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PASSED_OCTETS_MAX, QUEUE_OCTETS_MAX,
     RAFT_OCTETS_MAX,
@@ -223,7 +223,7 @@ fn members_come_go_and_move_while_the_others_run() {
     let nodes = world.start_all();
     world.members.push(newcomer);
     let third = world.start(3, 1);
-    let told = |members: &[crate::config::MemberConfig]| {
+    let told = |members: &[holdfast_config::MemberConfig]| {
         nodes.iter().for_each(|node| node.handle.set_members(members));
     };
     told(&world.members);
@@ -234,7 +234,7 @@ fn members_come_go_and_move_while_the_others_run() {
                 .into_iter()
                 .all(|peer| peer.heard && peer.connected.is_some())
     });
-    let boot = |node: &super::world::Running| node.handle.status()[0].connected;
+    let boot = |node: &super::fixture::Running| node.handle.status()[0].connected;
     let before = boot(&nodes[0]);
     // The new address of member 2 affects neither its established connection nor its datagrams.
     let mut moved = world.members.clone();

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{Reason, SessionState};
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
 use super::TableEngine;
-use crate::lns::kind::SessionKind;
 use crate::messages::{Onwards, SessionOrder, ShardInput, TunnelOrder};
 
 impl TableEngine {

@@ -1,4 +1,4 @@
-//! Checks that a row can be decoded before anything is derived from it. See [`crate::table::undecodable`].
+//! Checks that a row can be decoded before anything is derived from it. See [`crate::table::indexes::undecodable`].
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use holdfast_cluster::extensions::{Extensions, Undecodable};
 use holdfast_cluster::records::{Expiry, SessionRow, TunnelRow};
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Effect, Table};
+use holdfast_dataplane::TableUpdate;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_telemetry::throttled;
 
 use super::Forwarding;
-use crate::dataplane::TableUpdate;
-use crate::table::undecodable::RowId;
-use crate::throttled;
+use crate::table::indexes::undecodable::RowId;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
 

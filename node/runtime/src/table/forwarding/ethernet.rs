@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_dataplane::TableUpdate;
+use holdfast_dataplane::ethernet::{CircuitEntry, StaticKey};
+use holdfast_lns::reason;
+use holdfast_lns::rows::ethernet;
 use holdfast_protocol::v3::Cookie;
 use holdfast_protocol::v3::iana::pseudowire_type::ETHERNET_VLAN;
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::Forwarding;
-use crate::dataplane::TableUpdate;
-use crate::dataplane::ethernet::{CircuitEntry, StaticKey};
-use crate::lns::{ethernet, reason};
-use crate::table::directory::TunnelFacts;
-use crate::table::holders::{Applied, Holders};
+use crate::table::forwarding::trunk_ownership::{Applied, Holders};
+use crate::table::indexes::directory::TunnelFacts;
 
 impl Forwarding {
     /// Attaches the pseudowires whose former owners have left the trunk. See [`Holders::take_attached`].

@@ -1,17 +1,17 @@
-//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::netmasks`]), and updates the
+//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::indexes::netmasks`]), and updates the
 //! sessions whose routes it changes.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
+use holdfast_config::{LoginConfig, NetmaskRoutes};
+use holdfast_lns::rows::netmask;
 use holdfast_protocol::SessionIds;
+use holdfast_telemetry::{names, throttled};
 
 use super::{Forwarding, address};
-use crate::config::{LoginConfig, NetmaskRoutes};
-use crate::lns::netmask;
-use crate::table::netmasks::Subscriber;
-use crate::{names, throttled};
+use crate::table::indexes::netmasks::Subscriber;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::netmasks";
 

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use holdfast_aaa::prefixes::of_row;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, Table, panics};
+use holdfast_dataplane::TableUpdate;
+use holdfast_lns::rows;
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
 use super::{Forwarding, address};
-use crate::aaa::prefixes::of_row;
-use crate::dataplane::TableUpdate;
-use crate::lns::kind::SessionKind;
-use crate::lns::rows;
 
 /// Rows that are loaded into the CPU's cache together.
 const BATCH: usize = 64;

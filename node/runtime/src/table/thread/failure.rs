@@ -7,12 +7,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::{ReplicaError, panics};
+use holdfast_io::clock;
+use holdfast_management::api::TableFailure;
 
 use super::{MESSAGES_PER_ROUND, TableThread};
-use crate::api::TableFailure;
-use crate::io::clock;
 use crate::members::{FromPeer, Members};
-use crate::table::handle::Request;
+use crate::table::thread::handle::Request;
 
 /// Time between two rounds of a frozen thread.
 const FROZEN_ROUND: Duration = Duration::from_millis(20);

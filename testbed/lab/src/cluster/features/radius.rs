@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-use crate::cluster::bed::CORE;
+use crate::cluster::topology::CORE;
 use crate::freeradius::SECRET;
 
 /// User name pattern, with a number for the `%`. All these users share one password.

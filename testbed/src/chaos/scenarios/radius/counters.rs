@@ -7,18 +7,18 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use holdfast_lab::cluster::ailments::Ailment;
-use holdfast_lab::cluster::bed::{Bed, POOL};
 use holdfast_lab::cluster::disks::AUTOMATIC;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::features::radius::{COA_PORT, name_of};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::topology::{Bed, POOL};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{Record, SECRET};
 use holdfast_lab::load_generator::{Command, HangUp};
 use holdfast_lab::radclient;
 
-use super::{heard, of_subscribers, until};
+use super::{of_subscribers, record_checks, until};
 use crate::chaos::scenarios::restart::order;
 
 /// More than three reporting intervals. The checks tolerate the loss of one interval per failure.
@@ -240,7 +240,7 @@ fn hang_up_from(stage: &mut Stage, from: u32) -> Result<()> {
         by: HangUp::Disconnect,
     })?;
     until(stage, "the Stops", |stage| {
-        Ok(heard::open(&of_open_sessions(stage)?).len() <= from as usize)
+        Ok(record_checks::open(&of_open_sessions(stage)?).len() <= from as usize)
     })
 }
 
@@ -248,7 +248,7 @@ fn of_open_sessions(stage: &Stage) -> Result<Vec<Record>> {
     // Callers poll this, and reading all records is expensive.
     sleep(Duration::from_millis(200));
     let records = of_subscribers(stage)?;
-    let open = heard::open(&records);
+    let open = record_checks::open(&records);
     Ok(records
         .iter()
         .filter(|record| open.contains(&record["Acct-Session-Id"].as_str()))

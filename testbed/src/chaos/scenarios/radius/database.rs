@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_host::command::own_program;
-use holdfast_lab::cluster::bed::FIRST_LAC;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::{LINES, leases};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::FIRST_LAC;
 use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
 
 use super::POLL;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::relay::Held;
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::radius_relay::Held;
 use holdfast_lab::load_generator::{Command, HangUp, Moment};
 use rand::RngExt;
 

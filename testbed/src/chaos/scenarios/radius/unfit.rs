@@ -4,10 +4,10 @@
 use std::net::SocketAddrV4;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::bed::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::relay::{Held, Ports};
-use holdfast_lab::cluster::stage::Stage;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::radius_relay::{Held, Ports};
+use holdfast_lab::cluster::topology::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
 use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::load_generator::Command;
 

@@ -4,28 +4,28 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use holdfast::aaa::Filters;
-use holdfast::config::{Config, least};
-use holdfast::dataplane::fast::{Capacity, Plan};
-use holdfast::dataplane::ipsec::Interface;
-use holdfast::dataplane::{ForwardingTable, TableUpdate};
-use holdfast::engine::{Clock, SharedState, Surroundings};
-use holdfast::messages::ShardSender;
-use holdfast::metrics::Metrics;
-use holdfast::table::directory::{Directory, TunnelFacts};
-use holdfast::table::engine::TableEngine;
-use holdfast::table::forwarding::Forwarding;
-use holdfast::table::handle::{self, TableEnd};
-use holdfast::table::packet_path::PacketPath;
-use holdfast::table::reach::Reach;
+use holdfast_aaa::Filters;
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Replica, Table};
+use holdfast_config::{Config, test_config};
+use holdfast_control::engine::{Clock, SharedState, Surroundings};
+use holdfast_dataplane::ipsec::Interface;
+use holdfast_dataplane::xdp::{Capacity, Plan};
+use holdfast_dataplane::{ForwardingTable, TableUpdate};
 use holdfast_protocol::SessionIds;
+use holdfast_runtime::messages::ShardSender;
+use holdfast_runtime::table::engine::TableEngine;
+use holdfast_runtime::table::forwarding::Forwarding;
+use holdfast_runtime::table::forwarding::packet_path::PacketPath;
+use holdfast_runtime::table::forwarding::route_sync::Reach;
+use holdfast_runtime::table::indexes::directory::{Directory, TunnelFacts};
+use holdfast_runtime::table::thread::handle::{self, TableEnd};
+use holdfast_telemetry::metrics::Metrics;
 
 use super::{ME, now, rows};
 
 static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
-    Arc::new(least::with(
+    Arc::new(test_config::with(
         "[[pool]]\nname = 'v6'\nprefixes = ['100.65.0.0/28']\nlink_prefixes = ['2001:db8::/60']\n\
          [[filter]]\nname = 'no-mail'\nrules = ['deny in tcp from any to any 25']\n\
          [[policy]]\nname = 'policed'\nrate_down = '10M'\nrate_mode = 'police'\n\

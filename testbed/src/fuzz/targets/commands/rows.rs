@@ -2,12 +2,12 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use holdfast::lns::line_rate::LineRate;
 use holdfast_cluster::overloaded::{IpsecMode, MppeKeys, Opened};
 use holdfast_cluster::records::{
     Caller, ControlRow, EthernetRow, NcpRow, Onward, PppRow, Prefix, PseudowireRow, Service, SessionRow,
     SessionState, TunnelRow,
 };
+use holdfast_lns::line_rate::LineRate;
 use prost::Message;
 
 pub(super) const ADDRESSES: u8 = 16;

@@ -1,7 +1,8 @@
 //! Tests of Access-Accepts in the formats that open-source billing systems send.
 
+use holdfast_lns::subscriber_profile::Assignment;
+
 use super::*;
-use crate::lns::profile::Assignment;
 
 fn mpd(rule: &str) -> Sent<'_> {
     (12341, 7, rule.as_bytes())

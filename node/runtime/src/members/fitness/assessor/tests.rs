@@ -1,12 +1,13 @@
 //! Tests of the fitness assessment: three nodes with real RADIUS clients and a scripted server, in virtual
 //! time.
 
+use holdfast_aaa::radius::client::{Ask, Client, Output, Settings};
+use holdfast_aaa::radius::request::{Content, NasIdentity};
+use holdfast_aaa::radius::{Builder, Code, Packet};
+use holdfast_config::Config;
+use holdfast_config::radius_attributes::dictionary::attribute;
+
 use super::*;
-use crate::aaa::radius::client::{Ask, Client, Output, Settings};
-use crate::aaa::radius::dictionary::attribute;
-use crate::aaa::radius::request::{Content, NasIdentity};
-use crate::aaa::radius::{Builder, Code, Packet};
-use crate::config::Config;
 
 const GROUP: &str = "default";
 const DEAD_REALM: &str = "dead";

@@ -1,0 +1,467 @@
+//! Failure detection and ownership leases between cluster members.
+//!
+//! Every node sends probes (heartbeats) to every other node, and acknowledges theirs. A member is alive if it
+//! has acknowledged a probe within [`SILENCE_MS`] *and* keeps applying committed entries. Every node tracks
+//! this for every member, so a new leader need not wait for another timeout. Only the leader acts on the
+//! result, through [`Liveness::judgement`].
+//!
+//! # Why a former owner cannot send after a failover
+//!
+//! A node sends messages that need no commit only while it holds a lease, that is, until
+//! [`Liveness::fresh_until`]. A member *supports* a leader when it acknowledges that leader's probe as its
+//! follower. Let `q` be the time at which the leader sent the newest probes that a quorum acknowledged in
+//! this manner.
+//!
+//! 1. The leader's own lease lasts until `q + 200 ms` ([`LEASE_MS`]).
+//! 2. Suppose that a member sends a probe at `s`, and the leader acknowledges it at `r >= s`. The member's
+//!    lease ends at `s + 200 ms` or with the leader's own lease, whichever is earlier. The acknowledgement
+//!    carries the remaining time of the leader's lease.
+//! 3. *Failover by the same leader.* The leader stops renewing a member's lease 100 ms before the member
+//!    would time out ([`LEASE_DOUBT_MS`]). It declares the member down no earlier than 220 ms after the last
+//!    renewal. If that renewal was at `r`, the lease has expired by `r + 200 ms`.
+//! 4. *Failover by a new leader.* Each follower reports how long ago it last supported any other leader. The
+//!    quorum that supports the new leader shares a member with the quorum of step 1. That member supported
+//!    the old leader at `q` or later, and has stopped since. All leases from earlier leaders have therefore
+//!    expired 220 ms after the latest time that the new quorum reports, and the new leader starts no failover
+//!    before then. After a leader crash this adds no delay, because the election takes longer.
+//!
+//! ## Members that come back
+//!
+//! A returning member may not have applied the entry that reassigned its groups. A leader therefore grants a
+//! lease, also to itself, only to a node that has applied every reassignment that can be in a log:
+//!
+//! * Reassignments by earlier leaders: the node must have applied the log up to the index at which this
+//!   leader took office.
+//! * This leader's reassignments of that node's groups: there is no lease while one is pending. Afterwards,
+//!   the node must have applied the log up to the index of the result.
+//!
+//! ## Degraded members
+//!
+//! A live member that has *lost its routes to the LACs or to the core* reports this, and its groups move to
+//! more capable members. The new owner may apply that move before the old owner does. The leader therefore
+//! stops renewing the old owner's lease as soon as it receives the report (or gives up its own lease, if it
+//! is that owner). It proposes the move only after the 220 ms of step 3, so the argument above holds for this
+//! owner too. The old owner gets no new lease until it has applied the move.
+//!
+//! The same procedure applies to a member whose *disk is full* ([`degraded`]), and to one whose threads stall or
+//! hang ([`Health`]).
+//!
+//! ## Assumptions
+//!
+//! The times above are the defaults. All of them grow in proportion to the cluster's failure timeout, and
+//! [`Timers`] explains why the argument holds while that timeout changes.
+//!
+//! The extra 20 ms ([`LEASE_MARGIN_MS`]) cover differences in clock rate. Clock readings of different nodes
+//! are never compared, and nothing depends on when Raft's state reaches this module. If a member's connection
+//! is closed and a new one is refused, no wait is needed: the member has no process that could send.
+//!
+//! This module has no sockets or clocks. `now` is the time since boot (CLOCK_BOOTTIME, which includes time in
+//! suspend), and the transport has authenticated all incoming messages.
+
+mod adaptive_timeout;
+mod degraded;
+mod failover;
+mod follower_lease;
+mod health;
+pub mod isolation;
+mod members;
+mod peer;
+mod probing;
+
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use prost::Message;
+
+use holdfast_planted_bugs::{Bug, is_planted};
+
+use crate::ids::NodeId;
+
+pub use crate::legacy::WayToLacs;
+pub use degraded::{Service, most_able};
+pub use failover::{Judgement, Reassign};
+pub use health::{Health, Monitor, Report, without_sick};
+pub use members::Members;
+
+use self::adaptive_timeout::Tuning;
+use self::degraded::Aside;
+use self::failover::{Circumstances, Takeover};
+use self::follower_lease::Support;
+use self::isolation::Isolation;
+use self::peer::{Peer, State};
+use crate::datagrams::Datagram;
+use crate::datagrams::datagram::Body;
+use crate::limits::{
+    LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, LONELY_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
+};
+use crate::table::Ownership;
+use crate::timers::Timers;
+use crate::ways::{self, Ways};
+
+// The safety argument in the module documentation depends on these relations.
+const _: () = assert!(LEASE_MS + LEASE_MARGIN_MS <= SILENCE_MS);
+const _: () = assert!(LEASE_DOUBT_MS < SILENCE_MS && SILENCE_MS < START_GRACE_MS && LONELY_MS > SILENCE_MS);
+
+/// The Raft state of this node's replica. A view with a lower term than an earlier one is ignored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The leader of the term, or 0 if unknown.
+    pub leader: NodeId,
+    /// Raft's term.
+    pub term: u64,
+    /// The last log index that was applied.
+    pub applied: u64,
+    /// The last index in the log, applied or not. On a new leader, this must be at least the index of its
+    /// term's first entry.
+    pub last: u64,
+    /// The incarnation (process start count) in this process's accepted `Take`, or 0 before that.
+    pub incarnation: u64,
+}
+
+/// A datagram to send, or an event from the failure detector. Handle outputs in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Send a probe or an acknowledgement to a member.
+    Send {
+        /// The destination member.
+        to: NodeId,
+        /// The encoded datagram, at most [`PROBE_OCTETS_MAX`] bytes.
+        octets: Vec<u8>,
+    },
+    /// This node now considers the member down.
+    Down(NodeId),
+    /// The member answered for the first time, or is alive again.
+    Back(NodeId),
+    /// `true`: this node has had no leader or no quorum for [`LONELY_MS`]. `false`: it has both again.
+    Lonely(bool),
+}
+
+/// Why a datagram was dropped.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProbeError {
+    /// The sender is not a member.
+    #[error("node {0} is not a member")]
+    Stranger(NodeId),
+    /// The datagram is too long.
+    #[error("a probe of {0} bytes exceeds the limit of {PROBE_OCTETS_MAX}")]
+    TooLong(usize),
+    /// The datagram cannot be decoded.
+    #[error("cannot decode a probe: {0}")]
+    Malformed(#[from] prost::DecodeError),
+    /// The datagram is neither a probe nor an acknowledgement, or lacks the sender's status.
+    #[error("unknown probe type")]
+    UnknownKind,
+}
+
+/// The failure detector of one node.
+#[derive(Debug)]
+pub struct Liveness {
+    me: NodeId,
+    boot: u64,
+    members: Members,
+    peers: BTreeMap<NodeId, Peer>,
+    /// Removed members, each with the expiry of the last lease that this node granted to it.
+    removed: BTreeMap<NodeId, Duration>,
+    view: View,
+    /// On the leader: the last log index when it took office. All ownership changes that earlier leaders
+    /// proposed are at or below this index.
+    inherited: u64,
+    /// On the leader: the number of pending proposals to reassign its own groups.
+    replacing_self: u32,
+    support: Support,
+    takeover: Takeover,
+    ways: Ways,
+    /// This node's disk is full.
+    full: bool,
+    unfit_members: BTreeSet<NodeId>,
+    health: Health,
+    aside: Aside,
+    isolation: Isolation,
+    timers: Timers,
+    tuning: Tuning,
+    /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout
+    /// only measures the round trip.
+    rounds: VecDeque<(u64, Duration)>,
+    next_sequence: u64,
+    next_round: Duration,
+    /// When this node last had both a leader and a quorum.
+    connected: Duration,
+    lonely: bool,
+    outputs: VecDeque<Output>,
+}
+
+impl Liveness {
+    /// Creates a detector whose first probes are due immediately. `boot` must differ from the value of every
+    /// earlier process of this node.
+    pub fn new(me: NodeId, boot: u64, members: Members, now: Duration) -> Self {
+        let mut liveness = Self {
+            me,
+            boot,
+            members: Members::default(),
+            peers: BTreeMap::new(),
+            removed: BTreeMap::new(),
+            view: View::default(),
+            inherited: 0,
+            replacing_self: 0,
+            support: Support::new(now),
+            takeover: Takeover::default(),
+            ways: Ways::default(),
+            full: false,
+            unfit_members: BTreeSet::new(),
+            health: Health::Well,
+            timers: Timers::default(),
+            tuning: Tuning::default(),
+            aside: Aside::default(),
+            isolation: Isolation::new(now),
+            rounds: VecDeque::new(),
+            next_sequence: 1,
+            next_round: now,
+            connected: now,
+            lonely: false,
+            outputs: VecDeque::new(),
+        };
+        liveness.set_members(now, members);
+        liveness
+    }
+
+    /// Updates the membership. New members get [`START_GRACE_MS`] to answer.
+    pub fn set_members(&mut self, now: Duration, members: Members) {
+        self.wake(now);
+        let mut all = members.all();
+        all.remove(&self.me);
+        self.removed
+            .retain(|node, over| *over > now && !all.contains(node));
+        for (node, peer) in self.peers.extract_if(.., |node, _| !all.contains(node)) {
+            self.isolation.depart(now, node, peer.applied());
+            self.removed.insert(node, peer.lease_over(self.timers));
+        }
+        for node in all {
+            self.peers.entry(node).or_insert_with(|| Peer::new(now));
+        }
+        self.isolation.return_of(&members.all());
+        self.members = members;
+    }
+
+    /// Updates the Raft state. Call this immediately when the leader or term changes, and before the next
+    /// probe round when another field changes.
+    pub fn set_view(&mut self, now: Duration, view: View) {
+        self.wake(now);
+        if view.term < self.view.term {
+            return;
+        }
+        if (view.term, view.leader) != (self.view.term, self.view.leader) {
+            self.support.change_view(now, self.view.leader == self.me);
+            self.takeover = Takeover::default();
+            self.aside = Aside::default();
+            self.isolation.change_view(now);
+            self.inherited = view.last;
+            self.replacing_self = 0;
+            self.peers
+                .values_mut()
+                .for_each(|peer| peer.change_view(view.last));
+        }
+        self.view = view;
+        self.isolation.advance(view.applied);
+    }
+
+    /// Sets this node's reachability, which it reports in its probes and acknowledgements.
+    pub fn set_ways(&mut self, ways: Ways) {
+        self.ways = ways;
+        if is_planted(Bug::LostWayUnsaid) {
+            self.ways = Ways::default();
+        }
+        for way in [&mut self.ways.lacs, &mut self.ways.core] {
+            if is_planted(Bug::DoubtUnsaid)
+                && matches!(way, crate::ways::Way::InDoubt | crate::ways::Way::Returning)
+            {
+                *way = crate::ways::Way::There;
+            }
+        }
+    }
+
+    /// Handles a probe or an acknowledgement from a member.
+    ///
+    /// # Errors
+    /// The datagram is invalid, and is dropped without effect.
+    pub fn handle_message(&mut self, now: Duration, from: NodeId, octets: &[u8]) -> Result<(), ProbeError> {
+        self.wake(now);
+        if octets.len() > PROBE_OCTETS_MAX {
+            return Err(ProbeError::TooLong(octets.len()));
+        }
+        if !self.peers.contains_key(&from) {
+            return Err(ProbeError::Stranger(from));
+        }
+        match Datagram::decode(octets)?.body {
+            Some(Body::Probe(probe)) => self.handle_probe(now, from, &probe),
+            Some(Body::Ack(ack)) => self.handle_ack(now, from, &ack),
+            None => Err(ProbeError::UnknownKind),
+        }
+    }
+
+    /// Marks a member as down because its process has exited: its connection was closed, and a new one was
+    /// refused (ECONNREFUSED).
+    pub fn handle_closed(&mut self, now: Duration, node: NodeId) {
+        self.wake(now);
+        let floor = self.next_sequence;
+        if self.peers.get_mut(&node).is_some_and(|peer| peer.close(floor)) {
+            self.outputs.push_back(Output::Down(node));
+        }
+    }
+
+    /// Sends the next probes and marks members that have timed out as down. Does nothing before
+    /// [`Self::poll_timeout`].
+    pub fn handle_timeout(&mut self, now: Duration) {
+        self.wake(now);
+        if now < self.next_round {
+            return;
+        }
+        self.follow_self(now);
+        self.look_at_horizon(now);
+        self.probe(now);
+        for (node, peer) in &mut self.peers {
+            if peer.check(now, self.timers) {
+                self.outputs.push_back(Output::Down(*node));
+            }
+        }
+        self.check_connected(now);
+    }
+
+    /// Returns when to call [`Self::handle_timeout`] next. A late call extends all members' deadlines by the
+    /// delay.
+    pub fn poll_timeout(&self) -> Duration {
+        self.next_round
+    }
+
+    /// Returns the next output. Drain the outputs after each input.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns when this node's lease expires, on the clock of `now`. Until then, the node may send messages
+    /// that need no commit. The time is in the past if the node has no lease. `None` means no expiry, in a
+    /// cluster of one.
+    pub fn fresh_until(&self) -> Option<Duration> {
+        if self.members.is_alone(self.me) {
+            return None;
+        }
+        if !self.leads() {
+            return Some(self.support.lease_until);
+        }
+        match self.takeover.is_leaving(self.me) || self.replacing_self > 0 {
+            true => Some(Duration::ZERO),
+            false => Some(self.own_lease()),
+        }
+    }
+
+    /// Returns whether this node considers the member alive. Always true for this node itself.
+    pub fn is_alive(&self, node: NodeId) -> bool {
+        node == self.me
+            || self
+                .peers
+                .get(&node)
+                .is_some_and(|peer| peer.state == State::Alive)
+    }
+
+    /// Returns the members that this node considers alive, with their incarnations (0 if unknown).
+    pub fn alive(&self) -> BTreeMap<NodeId, u64> {
+        let peers = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
+        let mut alive: BTreeMap<NodeId, u64> = peers.map(|(node, peer)| (*node, peer.incarnation)).collect();
+        alive.insert(self.me, self.view.incarnation);
+        alive
+    }
+
+    /// Returns the reachability reported by each live member, including this node.
+    pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
+        let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
+        let others = alive.map(|(node, peer)| (*node, peer.ways));
+        let mut all = others.chain(std::iter::once((self.me, self.ways))).collect();
+        ways::compare(&mut all);
+        all
+    }
+
+    /// Returns the last reported applied index of each member that has ever answered, including this node.
+    pub fn applied(&self) -> BTreeMap<NodeId, u64> {
+        let heard = self.peers.iter().filter(|(_, peer)| peer.state != State::Unheard);
+        let mut applied: BTreeMap<NodeId, u64> = heard.map(|(node, peer)| (*node, peer.applied())).collect();
+        applied.insert(self.me, self.view.applied);
+        applied
+    }
+
+    /// Returns the member states on which the leader may base a failover. Returns `None` if this node is not
+    /// the leader, is not sure that it still is, or if leases from an earlier leader may still be valid.
+    pub fn judgement(&self, now: Duration) -> Option<Judgement> {
+        let fresh = self.members.is_alone(self.me) || now < self.own_lease();
+        let past = |node| match node == self.me {
+            true => Some(self.support.of_others),
+            false => self.peers.get(&node)?.other_support,
+        };
+        let settled = self.members.behind(past)? + self.timers.lease_wait();
+        if !self.leads() || !fresh || now < settled {
+            return None;
+        }
+        let unheard = self.peers.iter().filter(|(_, peer)| peer.state == State::Unheard);
+        let leaving = self.removed.iter().filter(|(_, over)| now < **over);
+        let down = self.peers.iter().filter(|(_, peer)| peer.state == State::Down);
+        Some(Judgement {
+            alive: self.alive(),
+            services: self.services(),
+            down: down.map(|(node, peer)| (*node, peer.incarnation)).collect(),
+            undecided: unheard
+                .map(|(node, _)| *node)
+                .chain(leaving.map(|(node, _)| *node))
+                .collect(),
+        })
+    }
+
+    /// Returns the `Assign` commands that this leader must propose now, and marks them as pending. Call this
+    /// on each `Down`, on each change of leader, and every
+    /// [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS).
+    ///
+    /// Each command must be appended to this node's own log in the view's term, or dropped. Forwarding it to
+    /// another leader would bypass that leader's lease rules.
+    ///
+    /// `groups` is the ownership stored in the table. `witnesses` never get groups.
+    pub fn reassign(
+        &mut self,
+        now: Duration,
+        groups: &[Ownership],
+        witnesses: &BTreeSet<NodeId>,
+    ) -> Vec<Reassign> {
+        let Some(judgement) = self.judgement(now) else {
+            return Vec::new();
+        };
+        let circumstances = Circumstances {
+            witnesses,
+            health: &self.health(),
+            timers: self.timers,
+        };
+        let due = self.takeover.due(now, &judgement, groups, circumstances);
+        for reassign in &due {
+            self.replacing_self += u32::from(reassign.from == self.me);
+            if let Some(peer) = self.peers.get_mut(&reassign.from) {
+                peer.replacing += 1;
+            }
+        }
+        due
+    }
+
+    /// Records that a [`Reassign`] was accepted, refused or lost. `applied` is this node's applied index at
+    /// that time. The next attempt is allowed [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after
+    /// the previous one.
+    pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
+        self.takeover.handle_verdict(from);
+        self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.settle(applied.max(self.view.last));
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.view.leader == self.me
+    }
+}

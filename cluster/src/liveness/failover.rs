@@ -1,0 +1,255 @@
+//! Failover decisions: which nodes lose their tunnel groups, and when the leader proposes or retries the
+//! reassignment.
+//!
+//! An owner that is down loses all its groups in one command, and `apply` distributes them over the live
+//! members. The groups do not move back when the owner returns. At most one command per node is pending.
+//!
+//! A live but degraded owner (see [`Service`]) also loses its groups once its lease has expired, but only if
+//! another member is certainly more capable. Otherwise no groups move. A stalling owner loses its groups to a
+//! healthy node that is equally capable.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::degraded::{Service, most_able};
+use super::health::{Health, without_sick};
+use crate::ids::NodeId;
+use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, REBORN_GRACE_MS, START_GRACE_MS};
+use crate::table::Ownership;
+use crate::timers::Timers;
+use crate::ways::Extent;
+
+/// The member states on which the leader may base a failover; see [`super::Liveness::judgement`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Judgement {
+    /// The live members with their reported incarnations (0 if not registered yet).
+    pub alive: BTreeMap<NodeId, u64>,
+    /// The service levels of the live members. A member that is not listed is fully capable.
+    pub services: BTreeMap<NodeId, Service>,
+    /// The members that are down, with their last reported incarnations (0 if none).
+    pub down: BTreeMap<NodeId, u64>,
+    /// The nodes whose state is not known yet. A node that is neither here nor in `alive` or `down` is not a
+    /// member, and can no longer act as an owner.
+    pub undecided: BTreeSet<NodeId>,
+}
+
+impl Judgement {
+    fn surely(&self, node: NodeId) -> Extent {
+        self.services
+            .get(&node)
+            .map_or(Extent::Whole, |service| service.surely)
+    }
+
+    fn perhaps(&self, node: NodeId) -> Extent {
+        self.services
+            .get(&node)
+            .map_or(Extent::Whole, |service| service.perhaps)
+    }
+}
+
+/// The inputs of a failover decision besides the [`Judgement`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Circumstances<'a> {
+    /// The members that own no groups.
+    pub(super) witnesses: &'a BTreeSet<NodeId>,
+    /// A member that is not listed is healthy.
+    pub(super) health: &'a BTreeMap<NodeId, Health>,
+    pub(super) timers: Timers,
+}
+
+/// A reassignment of groups that the leader must propose (`Assign` in commands.proto).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassign {
+    /// The owner that loses its groups, or 0 for the unowned groups.
+    pub from: NodeId,
+    /// The owner's incarnation at the time of the decision. `apply` refuses the command if the table has a
+    /// newer one.
+    pub incarnation: u64,
+    /// The candidates for the groups, sorted by ID. Never empty.
+    pub alive: Vec<NodeId>,
+    /// The owner is alive, but degraded or sick.
+    pub steps_aside: bool,
+}
+
+/// The leader's pending failovers in its current term.
+#[derive(Debug, Default)]
+pub(super) struct Takeover {
+    /// When this leader was first allowed to decide on failovers.
+    since: Option<Duration>,
+    attempts: BTreeMap<NodeId, Attempt>,
+    /// For each failed owner: its newest incarnation in the table, and when this leader first saw that
+    /// incarnation.
+    registered: BTreeMap<NodeId, (u64, Duration)>,
+    /// The degraded owners that are about to lose their groups, each with the time at which its lease renewal
+    /// stopped.
+    leaving: BTreeMap<NodeId, Duration>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    proposed: Duration,
+    answered: bool,
+}
+
+impl Attempt {
+    fn next(self) -> Duration {
+        let wait = if self.answered {
+            REASSIGN_RETRY_MS
+        } else {
+            REASSIGN_PATIENCE_MS
+        };
+        self.proposed + Duration::from_millis(wait)
+    }
+}
+
+impl Takeover {
+    /// Returns the reassignments to propose now, and marks them as pending.
+    pub(super) fn due(
+        &mut self,
+        now: Duration,
+        judgement: &Judgement,
+        groups: &[Ownership],
+        circumstances: Circumstances<'_>,
+    ) -> Vec<Reassign> {
+        let since = *self.since.get_or_insert(now);
+        let starting = now < since + Duration::from_millis(START_GRACE_MS);
+        let (alive, complete) = heirs(judgement, circumstances.witnesses);
+        let alive = without_sick(alive, circumstances.health);
+        let mut orphaned = owners_not_alive(judgement, groups);
+        orphaned.append(&mut self.left(now, judgement, groups, &alive, circumstances));
+        self.attempts.retain(|from, _| orphaned.contains_key(from));
+        self.registered.retain(|from, _| orphaned.contains_key(from));
+        if alive.is_empty() {
+            return Vec::new();
+        }
+        let mut due = Vec::new();
+        for (from, in_table) in orphaned {
+            // At cluster start-up, wait for all members. Otherwise the first one would get every group.
+            if from == NodeId::NONE && starting && !complete {
+                continue;
+            }
+            let heard = judgement.down.get(&from).or(judgement.alive.get(&from)).copied();
+            let Some(incarnation) = self.judged_incarnation(now, from, heard, in_table) else {
+                continue;
+            };
+            if self
+                .attempts
+                .get(&from)
+                .is_some_and(|attempt| now < attempt.next())
+            {
+                continue;
+            }
+            self.attempts.insert(
+                from,
+                Attempt {
+                    proposed: now,
+                    answered: false,
+                },
+            );
+            due.push(Reassign {
+                from,
+                incarnation,
+                alive: alive.clone(),
+                steps_aside: judgement.alive.contains_key(&from),
+            });
+        }
+        due
+    }
+
+    /// Returns whether a degraded owner is about to lose its groups. The leader grants it no lease.
+    pub(super) fn is_leaving(&self, node: NodeId) -> bool {
+        self.leaving.contains_key(&node)
+    }
+
+    /// Stops lease renewal for degraded owners that have a better replacement. Returns those whose lease has
+    /// expired, each with its newest incarnation in the table.
+    fn left(
+        &mut self,
+        now: Duration,
+        judgement: &Judgement,
+        groups: &[Ownership],
+        heirs: &[NodeId],
+        Circumstances { health, timers, .. }: Circumstances<'_>,
+    ) -> BTreeMap<NodeId, u64> {
+        let best = heirs.iter().map(|node| judgement.surely(*node)).max();
+        let health = |node: &NodeId| health.get(node).copied().unwrap_or_default();
+        let has_healthy_heir = heirs.iter().any(|node| health(node) == Health::Well);
+        let leave = |owner: &NodeId| {
+            let own = Some(judgement.perhaps(*owner));
+            let is_relieved = own == best && health(owner) == Health::Stalling && has_healthy_heir;
+            judgement.alive.contains_key(owner) && (own < best || is_relieved)
+        };
+        let owners = incarnations(groups.iter().filter(|group| leave(&group.owner)));
+        self.leaving.retain(|owner, _| owners.contains_key(owner));
+        for owner in owners.keys() {
+            self.leaving.entry(*owner).or_insert(now);
+        }
+        let over = |owner: &NodeId| now >= self.leaving[owner] + timers.lease_wait();
+        owners.into_iter().filter(|(owner, _)| over(owner)).collect()
+    }
+
+    /// Records that the pending reassignment of `from`'s groups has a result.
+    pub(super) fn handle_verdict(&mut self, from: NodeId) {
+        if let Some(attempt) = self.attempts.get_mut(&from) {
+            attempt.answered = true;
+        }
+    }
+
+    /// Returns the incarnation of the owner that is to lose its groups. Returns `None` if a new process has
+    /// registered since the owner last answered: that process gets [`REBORN_GRACE_MS`] to answer.
+    fn judged_incarnation(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        heard: Option<u64>,
+        in_table: u64,
+    ) -> Option<u64> {
+        let known = self.registered.entry(from).or_insert((in_table, now));
+        if known.0 != in_table {
+            *known = (in_table, now);
+        }
+        match heard {
+            Some(heard) if heard >= in_table => Some(heard),
+            Some(0) | None => Some(in_table),
+            Some(_) => (now >= known.1 + Duration::from_millis(REBORN_GRACE_MS)).then_some(in_table),
+        }
+    }
+}
+
+/// Returns the nodes that may get groups: those with the highest guaranteed service level. Also returns
+/// whether the list is final, meaning that no member is undecided or has yet to register.
+fn heirs(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
+    let heirs = judgement
+        .alive
+        .iter()
+        .filter(|(node, _)| !witnesses.contains(node));
+    let (registered, unregistered): (Vec<_>, Vec<_>) = heirs.partition(|(_, incarnation)| **incarnation != 0);
+    let complete = judgement.undecided.is_empty() && unregistered.is_empty();
+    let heirs = registered.into_iter().map(|(node, _)| *node).collect();
+    (most_able(heirs, &judgement.services), complete)
+}
+
+/// Returns the failed owners, each with its newest incarnation in the table. Node 0 represents the unowned
+/// groups.
+fn owners_not_alive(judgement: &Judgement, groups: &[Ownership]) -> BTreeMap<NodeId, u64> {
+    let kept = |owner| judgement.alive.contains_key(owner) || judgement.undecided.contains(owner);
+    let mut owners = incarnations(groups.iter().filter(|group| !kept(&group.owner)));
+    // Unowned groups have no process, and so no incarnation.
+    owners
+        .entry(NodeId::NONE)
+        .and_modify(|incarnation| *incarnation = 0);
+    owners
+}
+
+/// Returns the owners of these groups with their newest incarnations in the table.
+fn incarnations<'a>(groups: impl Iterator<Item = &'a Ownership>) -> BTreeMap<NodeId, u64> {
+    let mut owners = BTreeMap::new();
+    for group in groups {
+        let incarnation = owners.entry(group.owner).or_insert(0);
+        *incarnation = group.incarnation.max(*incarnation);
+    }
+    owners
+}

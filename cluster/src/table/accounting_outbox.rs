@@ -1,0 +1,288 @@
+//! The outbox of pending RADIUS accounting records, which outlive their session and are delivered at least
+//! once.
+//!
+//! Traffic is counted outside the Raft log. Only a session's final counters are stored here, once. They would
+//! otherwise be lost if the nodes restarted during a long outage of the RADIUS server.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::TunnelId;
+
+use super::outbox_eviction::Debts;
+use crate::commands::{FinalTraffic, StopTime};
+use crate::limits::{MOST_OWED_FROM, outbox_max};
+use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
+
+/// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Owed {
+    /// An increasing number that identifies the record in `Acknowledge`.
+    pub sequence: u64,
+    /// Start or Stop.
+    pub kind: AccountingKind,
+    /// Table time of the event, in milliseconds.
+    pub event_ms: u64,
+    /// The table's elapsed time at the event, in milliseconds; 0 before table version 6.
+    pub event_elapsed_ms: u64,
+    /// Wall clock of the event in seconds since 1970, for Event-Timestamp.
+    pub event_unix_s: u64,
+    /// The session's tunnel.
+    pub tunnel: TunnelId,
+    /// The LAC, for Tunnel-Client-Endpoint.
+    pub peer: Option<SocketAddress>,
+    /// The LAC's Host Name, for Tunnel-Client-Auth-ID.
+    pub host_name: Vec<u8>,
+    /// Name of the LAC profile.
+    pub profile: String,
+    /// The session's row at the time of the event.
+    pub session: Arc<SessionRow>,
+    /// Acct-Terminate-Cause (RFC 2866 §5.10) of a Stop.
+    pub terminate_cause: u32,
+    /// The local tunnel address, for Tunnel-Server-Endpoint.
+    pub local: Option<SocketAddress>,
+    /// The final traffic counters of a Stop, once they are known.
+    pub traffic: Option<Traffic>,
+}
+
+/// A Start or Stop that enters the outbox if its change is accepted.
+#[derive(Debug)]
+pub(crate) struct Event {
+    pub(crate) kind: AccountingKind,
+    pub(crate) session: Arc<SessionRow>,
+    pub(crate) terminate_cause: u32,
+}
+
+/// The time of an event on each of the table's clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    pub(crate) now_ms: u64,
+    pub(crate) elapsed_ms: u64,
+    pub(crate) unix_s: u64,
+}
+
+/// The pending accounting records, oldest first.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outbox {
+    records: BTreeMap<u64, Arc<Owed>>,
+    debts: Debts,
+    pub(crate) next: u64,
+    pub(crate) dropped: u64,
+}
+
+impl Outbox {
+    /// Adds a record and returns its sequence number. `local` is `None` while the table version is too old
+    /// for that field.
+    pub(crate) fn push(
+        &mut self,
+        event: Event,
+        tunnel: TunnelId,
+        row: &TunnelRow,
+        local: Option<SocketAddress>,
+        now: Moment,
+    ) -> u64 {
+        let sequence = self.next;
+        self.next += 1;
+        let owed = Owed {
+            sequence,
+            kind: event.kind,
+            event_ms: now.now_ms,
+            event_elapsed_ms: now.elapsed_ms,
+            event_unix_s: now.unix_s,
+            tunnel,
+            peer: row.peer.clone(),
+            host_name: row.host_name.clone(),
+            profile: row.profile.clone(),
+            session: event.session,
+            terminate_cause: event.terminate_cause,
+            local,
+            traffic: None,
+        };
+        self.insert(owed);
+        sequence
+    }
+
+    /// Inserts a record that already has a sequence number.
+    pub(crate) fn insert(&mut self, owed: Owed) {
+        self.debts.add(&owed);
+        self.records.insert(owed.sequence, Arc::new(owed));
+    }
+
+    pub(crate) fn remove(&mut self, sequence: u64) {
+        if let Some(owed) = self.records.remove(&sequence) {
+            self.debts.remove(&owed);
+        }
+    }
+
+    /// If the outbox exceeds its limit, drops one record, counts it and returns its sequence number. The
+    /// table version determines the limit, and whether the victim is the oldest record overall or the oldest
+    /// of the line with the most records.
+    pub(crate) fn make_room(&mut self, version: u32) -> Option<u64> {
+        if self.records.len() <= outbox_max(version) {
+            return None;
+        }
+        let oldest = self.records.keys().next().copied();
+        let dropped = self
+            .debts
+            .first_to_go()
+            .filter(|_| version >= MOST_OWED_FROM)
+            .or(oldest)?;
+        self.remove(dropped);
+        self.dropped += 1;
+        Some(dropped)
+    }
+
+    pub(crate) const fn records(&self) -> &BTreeMap<u64, Arc<Owed>> {
+        &self.records
+    }
+
+    /// Moves a Stop back in time, at most to its session's start. A final Stop may have been sent, and stays
+    /// as it is.
+    pub(crate) fn backdate(&mut self, time: StopTime) {
+        let owed = self.records.get_mut(&time.sequence);
+        if let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none()) {
+            let owed = Arc::make_mut(owed);
+            let by_ms = owed
+                .event_elapsed_ms
+                .saturating_sub(time.elapsed_ms)
+                .min(owed.lasted().as_millis() as u64);
+            owed.event_elapsed_ms -= by_ms;
+            owed.event_ms = owed.event_ms.min(owed.event_elapsed_ms);
+            owed.event_unix_s = owed.event_unix_s.saturating_sub(by_ms / 1_000);
+        }
+    }
+
+    /// Stores the final traffic counters of a Stop. Does nothing if the record was already delivered or
+    /// already has its counters.
+    pub(crate) fn finalize(&mut self, last: FinalTraffic) {
+        let Some(owed) = self.records.get_mut(&last.sequence) else {
+            return;
+        };
+        if owed.kind == AccountingKind::Stop && (owed.traffic.is_none() || is_planted(Bug::StopsDiffer)) {
+            Arc::make_mut(owed).traffic = last.traffic;
+        }
+    }
+}
+
+impl Owed {
+    /// How long the session had been open.
+    pub fn lasted(&self) -> Duration {
+        let ppp = self.session.ppp.as_ref();
+        ppp.map_or(Duration::ZERO, |ppp| {
+            ppp.lasted(self.event_elapsed_ms.max(self.event_ms))
+        })
+    }
+
+    pub(crate) fn to_record(&self) -> AccountingOwed {
+        AccountingOwed {
+            sequence: self.sequence,
+            kind: self.kind as i32,
+            event_ms: self.event_ms,
+            event_elapsed_ms: self.event_elapsed_ms,
+            event_unix_s: self.event_unix_s,
+            tunnel_id: u32::from(self.tunnel.get()),
+            peer: self.peer.clone(),
+            host_name: self.host_name.clone(),
+            profile: self.profile.clone(),
+            session: Some(SessionRow::clone(&self.session)),
+            terminate_cause: self.terminate_cause,
+            local: self.local.clone(),
+            traffic: self.traffic,
+        }
+    }
+
+    /// Converts a snapshot record. Returns `None` if it has no session or no tunnel.
+    pub(crate) fn from_record(record: AccountingOwed) -> Option<Self> {
+        Some(Self {
+            kind: record.kind(),
+            sequence: record.sequence,
+            event_ms: record.event_ms,
+            event_elapsed_ms: record.event_elapsed_ms,
+            event_unix_s: record.event_unix_s,
+            tunnel: crate::ids::tunnel_id(record.tunnel_id)?,
+            peer: record.peer,
+            host_name: record.host_name,
+            profile: record.profile,
+            session: Arc::new(record.session?),
+            terminate_cause: record.terminate_cause,
+            local: record.local,
+            traffic: record.traffic,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::OUTBOX_MAX;
+    use crate::records::PppRow;
+
+    fn record(sequence: u64, user: &str) -> Owed {
+        let ppp = PppRow {
+            user: user.into(),
+            ..PppRow::default()
+        };
+        let session = SessionRow {
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        };
+        let record = AccountingOwed {
+            sequence,
+            tunnel_id: 1,
+            session: Some(session),
+            ..AccountingOwed::default()
+        };
+        Owed::from_record(record).expect("it has a session and a tunnel")
+    }
+
+    /// Returns an outbox that is one record over its limit. Each user has one record, except for a redialling
+    /// user with 101.
+    fn full() -> Outbox {
+        let mut outbox = Outbox::default();
+        for sequence in 0..=OUTBOX_MAX as u64 {
+            let user = match sequence {
+                1_000..1_100 | 2_000 => "broken".to_owned(),
+                _ => format!("user {sequence}"),
+            };
+            outbox.insert(record(sequence, &user));
+        }
+        outbox
+    }
+
+    #[test]
+    fn who_owes_most_loses_first_and_then_the_oldest() {
+        let mut outbox = full();
+        assert_eq!(outbox.make_room(crate::limits::MASS_REDIAL_FROM), None);
+        assert_eq!(outbox.make_room(MOST_OWED_FROM), Some(1_000));
+        assert_eq!((outbox.make_room(MOST_OWED_FROM), outbox.dropped), (None, 1));
+        let next = OUTBOX_MAX as u64 + 1;
+        for more in 0..100 {
+            outbox.insert(record(next + more, &format!("new {more}")));
+        }
+        let lost: Vec<u64> = std::iter::from_fn(|| outbox.make_room(MOST_OWED_FROM)).collect();
+        let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
+        assert_eq!(lost, expected, "his last one counts like everybody's");
+        assert_eq!(outbox.records.len(), OUTBOX_MAX);
+    }
+
+    #[test]
+    fn while_a_member_does_not_know_better_the_oldest_is_lost() {
+        assert_eq!(full().make_room(MOST_OWED_FROM - 1), Some(0));
+    }
+
+    #[test]
+    fn nobody_owes_what_was_delivered() {
+        let mut outbox = Outbox::default();
+        outbox.insert(record(1, "ann"));
+        outbox.insert(record(2, "ann"));
+        outbox.insert(record(3, "bob"));
+        outbox.remove(1);
+        outbox.remove(1);
+        outbox.remove(2);
+        assert_eq!(outbox.debts.first_to_go(), Some(3));
+        outbox.remove(3);
+        assert_eq!(outbox.debts.first_to_go(), None);
+    }
+}

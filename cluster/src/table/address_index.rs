@@ -1,0 +1,449 @@
+//! Index of assigned and released addresses, which detects conflicts and enforces the hold-down.
+//!
+//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, with IPv4 as IPv4-mapped
+//! IPv6. Assigned and released ranges never overlap, so one ordered map holds both.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use holdfast_protocol::{SessionId, TunnelId};
+
+use super::apply_result::AddressRefusal;
+use crate::limits::{ADDRESS_REST_MS, MASS_REDIAL_FROM, RELEASES_MAX, TABLE_TIME_STEP_MS};
+use crate::records::Prefix;
+
+/// The start of the IPv4-mapped range, ::ffff:0:0/96.
+const MAPPED_FIRST: u128 = 0xffff_0000_0000;
+const MAPPED_LAST: u128 = 0xffff_ffff_ffff;
+
+/// A sequential scan visits about this many entries in the time of one lookup.
+const SPANS_PER_LOOKUP: usize = 32;
+
+/// An inclusive range of addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Span {
+    pub(crate) first: u128,
+    pub(crate) last: u128,
+}
+
+impl Span {
+    /// Converts a prefix, ignoring its host bits. Returns `None` for an invalid prefix, and for an IPv6
+    /// prefix that overlaps the IPv4-mapped range.
+    pub(crate) fn of(prefix: &Prefix) -> Option<Self> {
+        let (address, width) = match prefix.ip()? {
+            IpAddr::V4(v4) => (MAPPED_FIRST | u128::from(u32::from(v4)), 32),
+            IpAddr::V6(v6) => (u128::from(v6), 128),
+        };
+        let host_mask = host_mask(u32::checked_sub(width, prefix.length)?);
+        let span = Self {
+            first: address & !host_mask,
+            last: address | host_mask,
+        };
+        let reaches_mapped = span.first <= MAPPED_LAST && span.last >= MAPPED_FIRST;
+        (width == 32 || !reaches_mapped).then_some(span)
+    }
+
+    pub(crate) fn of_address(address: IpAddr) -> Self {
+        let first = match address {
+            IpAddr::V4(v4) => MAPPED_FIRST | u128::from(u32::from(v4)),
+            IpAddr::V6(v6) => u128::from(v6),
+        };
+        Self { first, last: first }
+    }
+
+    pub(crate) fn to_prefix(self) -> Prefix {
+        let host_bits = (self.last - self.first).count_ones();
+        if (MAPPED_FIRST..=MAPPED_LAST).contains(&self.first) {
+            let v4 = Ipv4Addr::from((self.first & 0xffff_ffff) as u32);
+            return Prefix {
+                address: v4.octets().to_vec(),
+                length: 32 - host_bits,
+            };
+        }
+        Prefix {
+            address: Ipv6Addr::from(self.first).octets().to_vec(),
+            length: 128 - host_bits,
+        }
+    }
+}
+
+/// The session to which an address is assigned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Holder {
+    pub(crate) tunnel: TunnelId,
+    pub(crate) session: SessionId,
+}
+
+/// The state of an address range. It is kept small, because a dual-stack session has three.
+#[derive(Clone, Debug)]
+enum Use {
+    Held { holder: Holder, host_bits: u8 },
+    Released(Arc<Release>),
+}
+
+/// All assigned and released address ranges. Changes can be rolled back to the last `commit`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Spans {
+    uses: BTreeMap<u128, Use>,
+    /// The released ranges, oldest release first.
+    released: BTreeSet<(u64, u128)>,
+    /// Undo log: the previous value of each entry that was changed since the last `commit`.
+    journal: Vec<(u128, Option<Use>)>,
+    /// Disables the conflict check. The simulation must detect this planted bug.
+    pub(crate) unchecked: bool,
+}
+
+/// A released address range, with its release time and last user.
+#[derive(Clone, Debug)]
+pub(crate) struct Release {
+    pub(crate) span: Span,
+    pub(crate) since_ms: u64,
+    /// Empty if the last user is not known.
+    pub(crate) user: Arc<[u8]>,
+}
+
+impl Release {
+    /// Returns the remaining hold-down, during which only the last user can get the range.
+    pub(crate) fn rest_left_ms(&self, now_ms: u64) -> u64 {
+        (self.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(now_ms)
+    }
+}
+
+/// Builds the index from a snapshot. Sorting the ranges once is several times faster than inserting each, and
+/// gives a more compact map.
+#[derive(Debug, Default)]
+pub(crate) struct Unsorted(Vec<(u128, Use)>);
+
+impl Unsorted {
+    pub(crate) fn hold(&mut self, span: Span, holder: Holder) {
+        self.0.push((span.first, Use::held(span, holder)));
+    }
+
+    pub(crate) fn release(&mut self, release: Release) {
+        self.0.push((release.span.first, Use::Released(release.into())));
+    }
+
+    /// Builds the index. Fails if two ranges overlap.
+    pub(crate) fn sort(mut self) -> Result<Spans, &'static str> {
+        self.0.sort_unstable_by_key(|(first, _)| *first);
+        for [(first, one), (next, other)] in self.0.array_windows() {
+            if one.last(*first) >= *next {
+                return Err(match one.holder().and(other.holder()) {
+                    Some(_) => "an address is assigned twice",
+                    None => "a released address is in use",
+                });
+            }
+        }
+        let released = self
+            .0
+            .iter()
+            .filter_map(|(first, found)| Some((found.release()?.since_ms, *first)));
+        Ok(Spans {
+            released: released.collect(),
+            uses: self.0.into_iter().collect(),
+            ..Spans::default()
+        })
+    }
+}
+
+impl Use {
+    fn held(span: Span, holder: Holder) -> Self {
+        let host_bits = (span.last - span.first).count_ones() as u8;
+        Self::Held { holder, host_bits }
+    }
+
+    fn last(&self, first: u128) -> u128 {
+        match self {
+            Self::Held { host_bits, .. } => first | host_mask((*host_bits).into()),
+            Self::Released(release) => release.span.last,
+        }
+    }
+
+    fn holder(&self) -> Option<Holder> {
+        match self {
+            Self::Held { holder, .. } => Some(*holder),
+            Self::Released(_) => None,
+        }
+    }
+
+    fn release(&self) -> Option<&Arc<Release>> {
+        match self {
+            Self::Held { .. } => None,
+            Self::Released(release) => Some(release),
+        }
+    }
+}
+
+impl Spans {
+    /// Assigns `span` to `holder`, unless it is in use or in hold-down for another user.
+    pub(crate) fn take(
+        &mut self,
+        span: Span,
+        holder: Holder,
+        user: Option<&[u8]>,
+        now_ms: u64,
+        version: u32,
+    ) -> Result<(), AddressRefusal> {
+        let mut freed = Vec::new();
+        for (&first, found) in self.overlapping(span) {
+            match found {
+                Use::Held { .. } if self.unchecked => freed.push(first),
+                Use::Held { holder: by, .. } => {
+                    return Err(AddressRefusal::Taken {
+                        tunnel: by.tunnel,
+                        session: by.session,
+                    });
+                }
+                Use::Released(release) => {
+                    let same_user = release.span == span && user == Some(&release.user);
+                    if !same_user && !rested(release.since_ms, now_ms) && !self.unchecked {
+                        return Err(AddressRefusal::Resting);
+                    }
+                    freed.push(first);
+                }
+            }
+        }
+        // A range that replaces a released one needs no additional slot.
+        let needs_room = freed.is_empty() || version < MASS_REDIAL_FROM;
+        for first in freed {
+            self.set(first, None);
+        }
+        if needs_room {
+            self.forget_one(now_ms)?;
+        }
+        self.set(span.first, Some(Use::held(span, holder)));
+        Ok(())
+    }
+
+    /// Releases `span` and starts its hold-down. Does nothing unless it is assigned to `holder`.
+    pub(crate) fn release(&mut self, span: Span, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
+        if self.uses.get(&span.first).and_then(Use::holder) == Some(holder) {
+            let release = Release {
+                span,
+                since_ms: now_ms,
+                user: user.unwrap_or_default().into(),
+            };
+            self.set(span.first, Some(Use::Released(release.into())));
+        }
+    }
+
+    /// Makes the changes since the last `commit` final.
+    pub(crate) fn commit(&mut self) {
+        self.journal.clear();
+    }
+
+    /// Undoes the changes since the last `commit`.
+    pub(crate) fn rollback(&mut self) {
+        while let Some((first, before)) = self.journal.pop() {
+            self.put(first, before);
+        }
+    }
+
+    /// The session that holds an address.
+    pub(crate) fn holder(&self, address: IpAddr) -> Option<Holder> {
+        self.overlapping(Span::of_address(address)).next()?.1.holder()
+    }
+
+    /// Returns all released ranges, oldest release first.
+    pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<Release>> {
+        self.released
+            .iter()
+            .filter_map(|(_, first)| self.uses.get(first)?.release())
+    }
+
+    /// Returns all released ranges, sorted by address. If there are many, one scan of the whole index is much
+    /// faster than a lookup for each.
+    pub(crate) fn releases_by_address(&self) -> Vec<&Arc<Release>> {
+        if self.released.len() < self.uses.len() / SPANS_PER_LOOKUP {
+            let mut releases: Vec<_> = self.releases().collect();
+            releases.sort_unstable_by_key(|release| release.span);
+            return releases;
+        }
+        let mut releases = Vec::with_capacity(self.released.len());
+        releases.extend(self.uses.values().filter_map(Use::release));
+        releases
+    }
+
+    /// Erases the user name from released ranges whose hold-down has expired and for which
+    /// `erases(name, age in milliseconds)` is true. Such names do not affect address assignment, so no
+    /// command's result changes.
+    pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
+        for found in self.uses.values_mut() {
+            if let Use::Released(release) = found
+                && !release.user.is_empty()
+                && rested(release.since_ms, now_ms)
+                && erases(&release.user, now_ms - release.since_ms)
+            {
+                Arc::make_mut(release).user = Arc::default();
+            }
+        }
+    }
+
+    /// Ensures that there is a slot for one more released range, so that releasing never fails.
+    fn forget_one(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
+        if self.released.len() < RELEASES_MAX {
+            return Ok(());
+        }
+        match self.released.first() {
+            Some(&(since, first)) if rested(since, now_ms) => {
+                self.set(first, None);
+                Ok(())
+            }
+            _ => Err(AddressRefusal::Full),
+        }
+    }
+
+    /// Returns the entries that overlap `span`. Entries are disjoint, so at most one of them starts before
+    /// `span`.
+    fn overlapping(&self, span: Span) -> impl Iterator<Item = (&u128, &Use)> {
+        let before = self
+            .uses
+            .range(..span.first)
+            .next_back()
+            .filter(move |(first, found)| found.last(**first) >= span.first);
+        before.into_iter().chain(self.uses.range(span.first..=span.last))
+    }
+
+    fn set(&mut self, first: u128, now: Option<Use>) {
+        let before = self.put(first, now);
+        self.journal.push((first, before));
+    }
+
+    fn put(&mut self, first: u128, now: Option<Use>) -> Option<Use> {
+        let place = |found: &Option<Use>| Some((found.as_ref()?.release()?.since_ms, first));
+        let new_place = place(&now);
+        let before = match now {
+            Some(now) => self.uses.insert(first, now),
+            None => self.uses.remove(&first),
+        };
+        if let Some(place) = place(&before) {
+            self.released.remove(&place);
+        }
+        self.released.extend(new_place);
+        before
+    }
+}
+
+fn host_mask(host_bits: u32) -> u128 {
+    1u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
+}
+
+fn rested(since_ms: u64, now_ms: u64) -> bool {
+    now_ms.saturating_sub(since_ms) >= ADDRESS_REST_MS + TABLE_TIME_STEP_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn prefix(text: &str, length: u32) -> Prefix {
+        Prefix {
+            length,
+            ..Prefix::host(text.parse().expect("an address"))
+        }
+    }
+
+    #[test]
+    fn prefixes_and_spans_convert_both_ways() {
+        for (address, length) in [
+            ("192.0.2.0", 24),
+            ("192.0.2.7", 32),
+            ("2001:db8::", 56),
+            ("::1", 128),
+        ] {
+            let prefix = prefix(address, length);
+            assert_eq!(Span::of(&prefix).expect("a span").to_prefix(), prefix);
+        }
+    }
+
+    #[test]
+    fn what_is_no_prefix_has_no_span() {
+        assert_eq!(Span::of(&prefix("192.0.2.1", 33)), None);
+        assert_eq!(Span::of(&prefix("::", 0)), None, "reaches into IPv4");
+        assert_eq!(
+            Span::of(&Prefix {
+                address: vec![1, 2, 3],
+                length: 24
+            }),
+            None
+        );
+    }
+
+    #[test]
+    fn a_subscriber_gets_an_address_back_however_many_are_in_hold_down() {
+        let holder = Holder {
+            tunnel: TunnelId::new(1).expect("not zero"),
+            session: SessionId::new(1).expect("not zero"),
+        };
+        let (mut spans, user) = (Spans::default(), Arc::<[u8]>::from(&b"ada"[..]));
+        for first in 1..=RELEASES_MAX as u128 + 2 {
+            spans.put(
+                first,
+                Some(Use::Released(Arc::new(Release {
+                    span: Span { first, last: first },
+                    since_ms: 0,
+                    user: user.clone(),
+                }))),
+            );
+        }
+        let mut take = |first, version| {
+            spans.rollback();
+            spans.take(Span { first, last: first }, holder, Some(&user), 0, version)
+        };
+        assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
+        assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
+        assert_eq!(take(0, MASS_REDIAL_FROM), Err(AddressRefusal::Full));
+    }
+
+    #[test]
+    fn a_snapshot_with_overlapping_spans_is_refused() {
+        let holder = Holder {
+            tunnel: TunnelId::new(1).expect("not zero"),
+            session: SessionId::new(1).expect("not zero"),
+        };
+        let span = |address, length| Span::of(&prefix(address, length)).expect("a span");
+        let sorted = |held, released| {
+            let mut spans = Unsorted::default();
+            spans.hold(span(held, 128), holder);
+            spans.release(Release {
+                span: span(released, 64),
+                since_ms: 5,
+                user: Arc::default(),
+            });
+            spans.hold(span("2001:db8::", 56), holder);
+            spans.sort().map(|spans| spans.releases().count())
+        };
+        assert_eq!(sorted("2001:db8:0:100::", "2001:db8:1::"), Ok(1));
+        assert_eq!(
+            sorted("2001:db8:0:ff:ffff:ffff:ffff:ffff", "2001:db8:1::"),
+            Err("an address is assigned twice")
+        );
+        assert_eq!(
+            sorted("2001:db8:0:100::", "2001:db8::"),
+            Err("a released address is in use")
+        );
+    }
+
+    #[test]
+    fn a_prefix_and_an_address_within_it_collide() {
+        let holder = |n| Holder {
+            tunnel: TunnelId::new(n).expect("not zero"),
+            session: SessionId::new(1).expect("not zero"),
+        };
+        let mut spans = Spans::default();
+        let wide = Span::of(&prefix("2001:db8::", 56)).expect("a span");
+        let narrow = Span::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
+        spans.take(wide, holder(1), None, 0, 1).expect("free");
+        assert!(matches!(
+            spans.take(narrow, holder(2), None, 0, 1),
+            Err(AddressRefusal::Taken { .. })
+        ));
+        spans.rollback();
+        spans.take(narrow, holder(2), None, 0, 1).expect("rolled back");
+        assert!(matches!(
+            spans.take(wide, holder(1), None, 0, 1),
+            Err(AddressRefusal::Taken { .. })
+        ));
+    }
+}

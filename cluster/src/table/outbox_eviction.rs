@@ -1,0 +1,58 @@
+//! Chooses which pending accounting record to drop when the outbox is full.
+//!
+//! The subscriber line with the most pending records loses its oldest one. A line that redials endlessly thus
+//! displaces only its own records. The index is derived only from the records, so all members choose the same
+//! one.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::accounting_outbox::Owed;
+
+/// The pending accounting records, indexed by subscriber line.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Debts {
+    /// The sequence numbers of each line's records.
+    lines: BTreeMap<u64, BTreeSet<u64>>,
+    /// The lines, sorted by their number of records. On a tie, the line with the oldest record sorts last.
+    sizes: BTreeSet<(usize, Reverse<u64>, u64)>,
+}
+
+impl Debts {
+    pub(super) fn add(&mut self, owed: &Owed) {
+        self.change(owed, |records| records.insert(owed.sequence));
+    }
+
+    pub(super) fn remove(&mut self, owed: &Owed) {
+        self.change(owed, |records| records.remove(&owed.sequence));
+    }
+
+    /// Returns the oldest record of the line with the most records.
+    pub(super) fn first_to_go(&self) -> Option<u64> {
+        self.sizes.last().map(|(_, Reverse(oldest), _)| *oldest)
+    }
+
+    fn change(&mut self, owed: &Owed, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
+        let line = line(owed);
+        let records = self.lines.entry(line).or_default();
+        let size = |records: &BTreeSet<u64>| Some((records.len(), Reverse(*records.first()?), line));
+        if let Some(before) = size(records) {
+            self.sizes.remove(&before);
+        }
+        change(records);
+        match size(records) {
+            Some(after) => drop(self.sizes.insert(after)),
+            None => drop(self.lines.remove(&line)),
+        }
+    }
+}
+
+/// Identifies a subscriber line by hashing the LAC address, calling number and user name. The hasher has no
+/// random key, so all members get the same value.
+fn line(owed: &Owed) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let lac = owed.peer.as_ref().map(|peer| &peer.ip);
+    (lac, &owed.session.calling_number, owed.session.user()).hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,447 @@
+//! Applies the session changes of a `ChangeTunnel` atomically, including their addresses and accounting
+//! records.
+//!
+//! Session rows are changed in an overlay, which is merged into the table on success. Addresses are changed
+//! in place, with an undo log for rollback.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_protocol::{SessionId, TunnelId};
+use prost::Message;
+
+use super::accounting_outbox::{Event, Moment};
+use super::address_index::{Holder, Span};
+use super::apply::id_rested;
+use super::apply_result::{AddressRefusal, Effect, Refusal};
+use super::{Session, Table};
+use crate::commands::session_change::Change;
+use crate::commands::{ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionKey};
+use crate::extensions::Extensions;
+use crate::ids::{session_id, tunnel_id};
+use crate::limits::{
+    ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX, SESSIONS_MAX,
+    TRAFFIC_FINAL_FROM,
+};
+use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState};
+
+/// Acct-Terminate-Cause "Port Preempted" (RFC 2866 §5.10).
+const CAUSE_PORT_PREEMPTED: u32 = 13;
+
+/// The changed sessions. `None` marks a removed session.
+type Overlay = BTreeMap<(TunnelId, SessionId), Option<Session>>;
+
+/// Validated session changes that are ready to be merged into the table.
+pub(super) struct Staged {
+    overlay: Overlay,
+    events: Vec<(TunnelId, Event)>,
+    effects: Vec<Effect>,
+}
+
+/// Validates and stages the session changes of one command.
+pub(super) struct Stage<'a> {
+    table: &'a mut Table,
+    tunnel: TunnelId,
+    /// The tunnel's row after the change.
+    row: Arc<TunnelRow>,
+    added: usize,
+    staged: Staged,
+}
+
+impl<'a> Stage<'a> {
+    pub(super) fn new(table: &'a mut Table, tunnel: TunnelId, row: Arc<TunnelRow>) -> Self {
+        let staged = Staged {
+            overlay: Overlay::new(),
+            events: Vec::new(),
+            effects: Vec::new(),
+        };
+        Self {
+            table,
+            tunnel,
+            row,
+            added: 0,
+            staged,
+        }
+    }
+
+    /// Stages all session changes in order. After an error, the caller must roll back the address index.
+    pub(super) fn run(
+        &mut self,
+        change: ChangeTunnel,
+        extensions: &[ExtensionChange],
+    ) -> Result<(), Refusal> {
+        for session in change.sessions {
+            let id = session.id();
+            let judged = match session.change {
+                Some(Change::Put(put)) => self.put(put),
+                Some(Change::Remove(remove)) => self.remove(remove),
+                None => Err(Refusal::Malformed("unknown session change")),
+            };
+            judged.map_err(|refusal| refusal.of_session(id))?;
+        }
+        if matches!(self.row.state(), TunnelState::Closing | TunnelState::Closed) {
+            self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
+        }
+        let mut of_sessions = extensions.iter().filter(|change| change.session_id != 0);
+        of_sessions.try_for_each(|change| self.extend(change))
+    }
+
+    pub(super) fn finish(self) -> Staged {
+        self.staged
+    }
+
+    fn put(&mut self, put: PutSession) -> Result<(), Refusal> {
+        let mut row = put.row.ok_or(Refusal::Malformed("no session row"))?;
+        let id = row.id().ok_or(Refusal::Malformed("no session ID"))?;
+        if self.row.state() != TunnelState::Established {
+            return Err(Refusal::NotEstablished);
+        }
+        check_row(&row)?;
+        let before = self.get(self.tunnel, id).cloned();
+        match &before {
+            Some(before) => check_successor(before, &row)?,
+            None => self.check_new(id)?,
+        }
+        if let Some(key) = put.replaces {
+            self.replace(&key, id, &row)?;
+        }
+        self.move_addresses(id, before.as_ref().map(|session| &*session.row), Some(&row))?;
+
+        row.shrink();
+        let row = Arc::new(row);
+        let before_open = before.as_ref().is_some_and(|session| session.row.is_open());
+        let replaced = before.as_ref().is_some_and(|session| session.replaced);
+        let (accounted, extensions) = before
+            .map(|session| (session.accounted, session.extensions))
+            .unwrap_or_default();
+        let accounted = self.account(accounted, &row);
+        self.staged.effects.push(Effect::SessionChanged {
+            tunnel: self.tunnel,
+            session: id,
+            row: Arc::clone(&row),
+            before_open,
+            after_open: row.is_open(),
+        });
+        let after = Session {
+            row,
+            extensions,
+            accounted,
+            replaced,
+        };
+        self.staged.overlay.insert((self.tunnel, id), Some(after));
+        Ok(())
+    }
+
+    /// Changes a session's extension list. Does nothing if the session is gone, which the same command may
+    /// have caused.
+    fn extend(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
+        let id = change.session().ok_or(Refusal::Malformed("no session ID"))?;
+        let Some(mut session) = self.get(self.tunnel, id).cloned() else {
+            return Ok(());
+        };
+        session.extensions = session
+            .extensions
+            .after(change)
+            .map_err(|refusal| refusal.of_session(Some(id)))?;
+        let row = Arc::clone(&session.row);
+        // A session that is already staged needs no second `SessionChanged` effect.
+        if self
+            .staged
+            .overlay
+            .insert((self.tunnel, id), Some(session))
+            .is_none()
+        {
+            self.staged.effects.push(Effect::SessionChanged {
+                tunnel: self.tunnel,
+                session: id,
+                before_open: row.is_open(),
+                after_open: row.is_open(),
+                row,
+            });
+        }
+        Ok(())
+    }
+
+    /// Removes a session. Removing it again in a later revision is a bug in the proposer, and is refused.
+    fn remove(&mut self, remove: RemoveSession) -> Result<(), Refusal> {
+        let gone = Refusal::NoSession(remove.session_id);
+        let id = session_id(remove.session_id).ok_or(gone.clone())?;
+        let before = self.get(self.tunnel, id).cloned().ok_or(gone)?;
+        self.drop_session(id, before, remove.terminate_cause, remove.reason.map(Arc::new));
+        Ok(())
+    }
+
+    /// Removes all sessions, because closing a tunnel clears them (RFC 2661 §5.7).
+    fn remove_all(&mut self, terminate_cause: u32, reason: Option<Arc<Reason>>) {
+        let staged = self
+            .staged
+            .overlay
+            .keys()
+            .filter(|(tunnel, _)| *tunnel == self.tunnel);
+        let mut ids: Vec<SessionId> = staged.map(|(_, id)| *id).collect();
+        if let Some(tunnel) = self.table.tunnels.get(&self.tunnel) {
+            ids.extend(tunnel.sessions.keys());
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        for id in ids {
+            if let Some(before) = self.get(self.tunnel, id).cloned() {
+                self.drop_session(id, before, terminate_cause, reason.clone());
+            }
+        }
+    }
+
+    fn drop_session(
+        &mut self,
+        id: SessionId,
+        before: Session,
+        terminate_cause: u32,
+        reason: Option<Arc<Reason>>,
+    ) {
+        let released = self.move_addresses(id, Some(&before.row), None);
+        debug_assert!(released.is_ok(), "releasing never fails");
+        self.stop(self.tunnel, before.accounted, terminate_cause);
+        let row = before.row;
+        self.staged.effects.push(Effect::SessionRemoved {
+            tunnel: self.tunnel,
+            session: id,
+            row,
+            reason,
+        });
+        self.staged.overlay.insert((self.tunnel, id), None);
+    }
+
+    /// Strips the addresses and PPP state from a stale session in any tunnel. The session must belong to the
+    /// same user, unless `key.any_user` is set. An effect notifies its owner, which then removes it. Does
+    /// nothing if the session is already gone.
+    fn replace(&mut self, key: &SessionKey, by: SessionId, row: &SessionRow) -> Result<(), Refusal> {
+        let (Some(tunnel), Some(session)) = (tunnel_id(key.tunnel_id), session_id(key.session_id)) else {
+            return Err(Refusal::Malformed("no session to be replaced"));
+        };
+        if (tunnel, session) == (self.tunnel, by) {
+            return Err(Refusal::Malformed("a session cannot replace itself"));
+        }
+        let Some(stale) = self.get(tunnel, session).cloned() else {
+            return Ok(());
+        };
+        if stale.row.ppp.is_none() {
+            return Ok(());
+        }
+        let any_user = key.any_user && self.table.version >= REPLACE_ANY_FROM;
+        if row.user().is_none() || (stale.row.user() != row.user() && !any_user) {
+            return Err(Refusal::Address {
+                session: by,
+                why: AddressRefusal::OtherUser,
+            });
+        }
+        let holder = Holder { tunnel, session };
+        let taken = spans_of(row)?;
+        for span in spans_of(&stale.row)? {
+            // An address that the new session takes over is released under the new user's name, which
+            // bypasses the hold-down.
+            let user = match taken.contains(&span) {
+                true => row.user(),
+                false => stale.row.user(),
+            };
+            self.table.spans.release(span, holder, user, self.table.now_ms);
+        }
+        self.stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
+        let after = Arc::new(SessionRow {
+            ppp: None,
+            ..SessionRow::clone(&stale.row)
+        });
+        self.staged.effects.push(Effect::SessionChanged {
+            tunnel,
+            session,
+            row: Arc::clone(&after),
+            before_open: stale.row.is_open(),
+            after_open: false,
+        });
+        self.staged.effects.push(Effect::SessionReplaced {
+            tunnel,
+            session,
+            row: stale.row,
+        });
+        let after = Session {
+            row: after,
+            extensions: stale.extensions,
+            accounted: None,
+            replaced: true,
+        };
+        self.staged.overlay.insert((tunnel, session), Some(after));
+        Ok(())
+    }
+
+    /// Releases the addresses that only `before` has, and assigns those that only `after` has.
+    fn move_addresses(
+        &mut self,
+        id: SessionId,
+        before: Option<&SessionRow>,
+        after: Option<&SessionRow>,
+    ) -> Result<(), Refusal> {
+        let holder = Holder {
+            tunnel: self.tunnel,
+            session: id,
+        };
+        let old = before.map_or(Ok(Vec::new()), spans_of)?;
+        let new = after.map_or(Ok(Vec::new()), spans_of)?;
+        let now_ms = self.table.now_ms;
+        for span in old.iter().filter(|span| !new.contains(span)) {
+            let user = before.and_then(SessionRow::user);
+            self.table.spans.release(*span, holder, user, now_ms);
+        }
+        for span in new.iter().filter(|span| !old.contains(span)) {
+            let user = after.and_then(SessionRow::user);
+            let taken = self
+                .table
+                .spans
+                .take(*span, holder, user, now_ms, self.table.version);
+            taken.map_err(|why| Refusal::Address { session: id, why })?;
+        }
+        Ok(())
+    }
+
+    /// Queues an Accounting Start when a session first opens, or a Stop and a Start when it reopens with a
+    /// different Acct-Session-Id. A renegotiation with the same ID queues nothing. Returns the row to use for
+    /// the final Stop.
+    fn account(
+        &mut self,
+        accounted: Option<Arc<SessionRow>>,
+        row: &Arc<SessionRow>,
+    ) -> Option<Arc<SessionRow>> {
+        const CAUSE_USER_REQUEST: u32 = 1;
+        if !row.is_open() {
+            return accounted;
+        }
+        match accounted {
+            Some(old) if old.acct_session_id == row.acct_session_id => return Some(Arc::clone(row)),
+            old => self.stop(self.tunnel, old, CAUSE_USER_REQUEST),
+        }
+        let session = Arc::clone(row);
+        let event = Event {
+            kind: AccountingKind::Start,
+            session,
+            terminate_cause: 0,
+        };
+        self.staged.events.push((self.tunnel, event));
+        Some(Arc::clone(row))
+    }
+
+    fn stop(&mut self, tunnel: TunnelId, accounted: Option<Arc<SessionRow>>, terminate_cause: u32) {
+        if let Some(session) = accounted {
+            let event = Event {
+                kind: AccountingKind::Stop,
+                session,
+                terminate_cause,
+            };
+            self.staged.events.push((tunnel, event));
+        }
+    }
+
+    fn check_new(&mut self, id: SessionId) -> Result<(), Refusal> {
+        let tunnel = self.table.tunnels.get(&self.tunnel);
+        if let Some(&since) = tunnel.and_then(|tunnel| tunnel.resting.get(&id))
+            && !id_rested(since, self.table.now_ms)
+        {
+            return Err(Refusal::IdResting(id.get()));
+        }
+        if self.staged.overlay.contains_key(&(self.tunnel, id)) {
+            return Err(Refusal::IdResting(id.get()));
+        }
+        if self.table.session_count + self.added >= SESSIONS_MAX {
+            return Err(Refusal::Full("sessions"));
+        }
+        self.added += 1;
+        Ok(())
+    }
+
+    fn get(&self, tunnel: TunnelId, session: SessionId) -> Option<&Session> {
+        match self.staged.overlay.get(&(tunnel, session)) {
+            Some(staged) => staged.as_ref(),
+            None => self.table.tunnels.get(&tunnel)?.sessions.get(&session),
+        }
+    }
+}
+
+fn check_row(row: &SessionRow) -> Result<(), Refusal> {
+    if SessionState::try_from(row.state).is_err() {
+        return Err(Refusal::Malformed("unknown session state"));
+    }
+    if row.encoded_len() > SESSION_ROW_OCTETS_MAX {
+        return Err(Refusal::Full("size of a session row"));
+    }
+    Ok(())
+}
+
+/// Checks that `row` is a valid update of the existing session.
+fn check_successor(before: &Session, row: &SessionRow) -> Result<(), Refusal> {
+    if before.replaced && row.ppp.is_some() {
+        return Err(Refusal::Replaced);
+    }
+    if row.state < before.row.state {
+        return Err(Refusal::Malformed("the session's state goes backwards"));
+    }
+    Ok(())
+}
+
+fn spans_of(row: &SessionRow) -> Result<Vec<Span>, Refusal> {
+    let Some(ppp) = &row.ppp else {
+        return Ok(Vec::new());
+    };
+    if ppp.addresses.len() > ADDRESSES_PER_SESSION_MAX {
+        return Err(Refusal::Full("addresses of a session"));
+    }
+    let spans = ppp.addresses.iter().map(Span::of).collect::<Option<Vec<Span>>>();
+    spans.ok_or(Refusal::Malformed("not an address or a prefix"))
+}
+
+impl Table {
+    /// Merges a staged change into the table.
+    pub(super) fn commit(
+        &mut self,
+        id: TunnelId,
+        row: Arc<TunnelRow>,
+        extensions: Extensions,
+        staged: Staged,
+        effects: &mut Vec<Effect>,
+    ) {
+        let now_ms = self.now_ms;
+        self.spans.commit();
+        let changed = self.tunnel_mut(id);
+        (changed.row, changed.extensions) = (row, extensions);
+        for ((tunnel, session), after) in staged.overlay {
+            let entry = self.tunnel_mut(tunnel);
+            let count_before = entry.sessions.len();
+            match after {
+                Some(after) => {
+                    entry.sessions.insert(session, after);
+                }
+                None => {
+                    entry.sessions.remove(&session);
+                    entry.resting.insert(session, now_ms);
+                }
+            }
+            let count_after = entry.sessions.len();
+            self.session_count = self.session_count + count_after - count_before;
+        }
+        effects.extend(staged.effects);
+        for (tunnel, event) in staged.events {
+            let row = Arc::clone(&self.tunnels[&tunnel].row);
+            let local = row.local.clone().filter(|_| self.version >= TRAFFIC_FINAL_FROM);
+            let now = Moment {
+                now_ms,
+                elapsed_ms: if self.version >= ELAPSED_FROM {
+                    self.elapsed_ms()
+                } else {
+                    0
+                },
+                unix_s: self.unix_s,
+            };
+            let sequence = self.outbox.push(event, tunnel, &row, local, now);
+            effects.push(Effect::AccountingOwed { sequence });
+            while let Some(sequence) = self.outbox.make_room(self.version) {
+                effects.push(Effect::AccountingLost { sequence });
+            }
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Reachability of the LACs and of the ISP's core network from a node.
+//!
+//! A node that is connected to the other members but lacks a route to either is degraded. It must not own
+//! tunnels while another node has both routes.
+//!
+//! [`Lookout`] derives the reachability from route lookups, [`Ways`] is the state that a node reports, and
+//! [`Extent`] is the resulting service level. The caller performs the lookups: this module has no sockets or
+//! clocks.
+
+mod lac_sample;
+mod route_monitor;
+
+pub use lac_sample::Sample;
+pub use route_monitor::{Found, Lookout};
+
+use std::collections::BTreeMap;
+
+use crate::datagrams::Standing;
+use crate::ids::NodeId;
+use crate::probes::WaySaid;
+
+/// The reachability of one side (the LACs or the core) from a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Way {
+    /// Not determined yet, because the node has no destination to check.
+    #[default]
+    Unknown,
+    /// Never reported, because the node needs no such route or runs an older release.
+    Unsaid,
+    /// Reachable.
+    There,
+    /// Uncertain: the last poll found no route. A router failure affects several nodes, which notice it at
+    /// different times. A node in this state therefore keeps its groups, but gets no new ones.
+    InDoubt,
+    /// Unreachable for several consecutive polls.
+    Lost,
+    /// Reachable again after a loss, but not yet for long enough to be considered stable.
+    Returning,
+}
+
+impl Way {
+    /// Returns whether the last poll found no route.
+    pub fn is_absent(self) -> bool {
+        matches!(self, Self::InDoubt | Self::Lost)
+    }
+
+    /// Returns whether the route was lost and is not stable again yet.
+    pub fn is_missed(self) -> bool {
+        matches!(self, Self::Lost | Self::Returning)
+    }
+
+    /// Returns whether other nodes can rely on this node's route.
+    pub fn is_sure(self) -> bool {
+        matches!(self, Self::Unknown | Self::Unsaid | Self::There)
+    }
+
+    /// Returns whether the node has destinations to check on this side.
+    pub fn is_known(self) -> bool {
+        !matches!(self, Self::Unknown | Self::Unsaid)
+    }
+
+    fn said(self) -> WaySaid {
+        match self {
+            Self::Unknown => WaySaid::Unknown,
+            Self::Unsaid => WaySaid::Nothing,
+            Self::There => WaySaid::There,
+            Self::InDoubt => WaySaid::InDoubt,
+            Self::Lost => WaySaid::Lost,
+            Self::Returning => WaySaid::Returning,
+        }
+    }
+
+    /// Converts the value in a probe. Returns `None` if the sender does not report it.
+    fn of(said: WaySaid) -> Option<Self> {
+        Some(match said {
+            WaySaid::Nothing => return None,
+            WaySaid::Unknown => Self::Unknown,
+            WaySaid::There => Self::There,
+            WaySaid::InDoubt => Self::InDoubt,
+            WaySaid::Lost => Self::Lost,
+            WaySaid::Returning => Self::Returning,
+        })
+    }
+}
+
+/// The level of service that a node can provide to subscribers, ordered from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    /// No service: the node cannot answer LACs, so its tunnels time out.
+    Nothing,
+    /// Partial service: the node keeps tunnels alive, but cannot set up new calls. If the core is
+    /// unreachable, it also drops subscriber traffic.
+    Part,
+    /// Full service.
+    Whole,
+}
+
+/// The reachability that a node reports to the other members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ways {
+    /// The reachability of the LACs.
+    pub lacs: Way,
+    /// The reachability of the core.
+    pub core: Way,
+}
+
+impl Ways {
+    /// The state of a node that needs neither route.
+    pub const UNSAID: Self = Self {
+        lacs: Way::Unsaid,
+        core: Way::Unsaid,
+    };
+
+    /// Returns the service level according to the last poll.
+    pub fn now(self) -> Extent {
+        extent(!self.lacs.is_absent(), !self.core.is_absent())
+    }
+
+    /// Returns the service level that other nodes can rely on.
+    pub fn surely(self) -> Extent {
+        extent(self.lacs.is_sure(), self.core.is_sure())
+    }
+
+    /// Returns the best-case service level, which only a confirmed loss reduces.
+    pub fn perhaps(self) -> Extent {
+        extent(self.lacs != Way::Lost, self.core != Way::Lost)
+    }
+
+    /// Writes the reachability into a probe's status, including the flags for older releases that track only
+    /// the LACs.
+    pub(crate) fn say(self, standing: &mut Standing) {
+        standing.wayless = self.perhaps() < Extent::Whole;
+        standing.way_in_doubt = self.surely() < Extent::Whole;
+        standing.set_lacs(self.lacs.said());
+        standing.set_core(self.core.said());
+    }
+
+    /// Reads another member's reachability from its probe's status.
+    pub(crate) fn heard(standing: &Standing) -> Self {
+        let of_old = match (standing.wayless, standing.way_in_doubt) {
+            (true, _) => Way::Lost,
+            (false, true) => Way::InDoubt,
+            (false, false) => Way::Unsaid,
+        };
+        Self {
+            lacs: Way::of(standing.lacs()).unwrap_or(of_old),
+            core: Way::of(standing.core()).unwrap_or(Way::Unsaid),
+        }
+    }
+}
+
+/// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
+/// node has not polled its routes yet, for example because it is new and has just received the table.
+pub(crate) fn compare(all: &mut BTreeMap<NodeId, Ways>) {
+    let sides: [fn(&mut Ways) -> &mut Way; 2] = [|ways| &mut ways.lacs, |ways| &mut ways.core];
+    for side in sides {
+        if all.values_mut().any(|ways| side(ways).is_known()) {
+            let unaware = all.values_mut().map(side).filter(|way| **way == Way::Unknown);
+            unaware.for_each(|way| *way = Way::InDoubt);
+        }
+    }
+}
+
+fn extent(lacs: bool, core: bool) -> Extent {
+    match (lacs, core) {
+        (false, _) => Extent::Nothing,
+        (true, false) => Extent::Part,
+        (true, true) => Extent::Whole,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALL: [Way; 5] = [Way::Unknown, Way::There, Way::InDoubt, Way::Lost, Way::Returning];
+
+    #[test]
+    fn who_has_not_looked_yet_is_not_counted_on_where_others_have() {
+        let of = |lacs, core| Ways { lacs, core };
+        let by_node =
+            |ways: [Ways; 3]| -> BTreeMap<NodeId, Ways> { (1..).map(NodeId::new).zip(ways).collect() };
+        let mut all = by_node([of(Way::Lost, Way::Unknown), Ways::default(), Ways::UNSAID]);
+        compare(&mut all);
+        let expected = [
+            of(Way::Lost, Way::Unknown),
+            of(Way::InDoubt, Way::Unknown),
+            Ways::UNSAID,
+        ];
+        assert_eq!(all, by_node(expected));
+    }
+
+    #[test]
+    fn what_is_said_is_heard_and_an_older_program_hears_enough() {
+        for lacs in ALL {
+            for core in ALL {
+                let (ways, mut standing) = (Ways { lacs, core }, Standing::default());
+                ways.say(&mut standing);
+                assert_eq!(Ways::heard(&standing), ways);
+                assert_eq!(standing.wayless, lacs == Way::Lost || core == Way::Lost);
+                assert_eq!(standing.way_in_doubt, !lacs.is_sure() || !core.is_sure());
+            }
+        }
+    }
+
+    #[test]
+    fn an_older_program_speaks_of_the_lacs_alone() {
+        let heard = |wayless, way_in_doubt| {
+            let old = Standing {
+                wayless,
+                way_in_doubt,
+                ..Standing::default()
+            };
+            Ways::heard(&old)
+        };
+        let lacs = |lacs| Ways {
+            lacs,
+            core: Way::Unsaid,
+        };
+        assert_eq!(heard(true, true), lacs(Way::Lost));
+        assert_eq!(heard(false, true), lacs(Way::InDoubt));
+        assert_eq!(heard(false, false), Ways::UNSAID);
+    }
+
+    #[test]
+    fn who_cannot_answer_lacs_is_worse_off_than_who_has_no_core() {
+        let of = |lacs, core| Ways { lacs, core };
+        assert_eq!(of(Way::Lost, Way::There).perhaps(), Extent::Nothing);
+        assert_eq!(of(Way::There, Way::Lost).perhaps(), Extent::Part);
+        assert_eq!(of(Way::InDoubt, Way::Returning).perhaps(), Extent::Whole);
+        assert_eq!(of(Way::There, Way::Returning).surely(), Extent::Part);
+        assert_eq!(of(Way::There, Way::Returning).now(), Extent::Whole);
+        assert_eq!(of(Way::There, Way::InDoubt).now(), Extent::Part);
+    }
+}

@@ -1,0 +1,186 @@
+//! Merges the access lists of a CoA-Request with the session's current ones. A request that covers only one
+//! direction or address family leaves the other restrictions in force.
+
+use holdfast_config::radius_attributes::{Direction, Family};
+use holdfast_dataplane::filter::{self, Action, Rule};
+use holdfast_lns::session_change::Change;
+use holdfast_lns::subscriber_profile::Service;
+
+use super::ack_nak::{ErrorCause, Refusal};
+use crate::Policies;
+use crate::filters::Scope;
+
+/// Maximum total size of a session's rules in bytes. The limit leaves space for the rest of the session's
+/// row.
+const RULES_BYTES_MAX: usize = 12 * 1024;
+const PERMIT_ALL: &str = "permit both ip from any to any";
+const DENY_ALL: &str = "deny both ip from any to any";
+
+/// The directions and address families whose restrictions a request replaces. A list is empty if the request
+/// replaces all of those restrictions, or none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Replaced {
+    /// Scopes of the filters that the request names.
+    pub filters: Vec<Scope>,
+    /// Scopes of the Cisco access list entries in the request.
+    pub rules: Vec<Scope>,
+}
+
+impl Replaced {
+    /// Adds those `current` filters and rules that the request does not replace to a completed `change`.
+    pub fn keep_rest(
+        &self,
+        change: &mut Change,
+        current: &Service,
+        policies: &Policies,
+    ) -> Result<(), Refusal> {
+        if let Some(filters) = change.filters.as_mut().filter(|_| !self.filters.is_empty()) {
+            for name in &current.filters {
+                let (name, scope) = policies.resolve(name).unwrap_or((name, Scope::ALL));
+                for rest in scope.without(&self.filters) {
+                    policies.add_filter(filters, rest.name(name));
+                }
+            }
+        }
+        if let Some(rules) = change.rules.as_mut().filter(|_| !self.rules.is_empty()) {
+            self.keep_rules(rules, &current.rules);
+            if rules.iter().map(String::len).sum::<usize>() > RULES_BYTES_MAX {
+                let why = "the session's access lists would be too long; send the lists of both \
+                    directions, or use a [[filter]]";
+                return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the old rules that still apply. The new lists decide all traffic in their scope and end with a
+    /// permit-all rule, which the old rules replace.
+    fn keep_rules(&self, rules: &mut Vec<String>, old: &[String]) {
+        let Some(last) = old.last() else { return };
+        rules.pop_if(|rule| rule == PERMIT_ALL);
+        let is_replaced = |text: &&String| {
+            text.parse()
+                .is_ok_and(|rule| scope_of(&rule).without(&self.rules).is_empty())
+        };
+        rules.extend(old.iter().filter(|text| !is_replaced(text)).cloned());
+        // Add an explicit default. Unmatched traffic gets the opposite of the last rule's action, and the old
+        // last rule may have been removed.
+        let rest = match last.parse::<Rule>().map(|rule| rule.action) {
+            _ if [PERMIT_ALL, DENY_ALL].contains(&last.as_str()) => last,
+            Ok(Action::Deny) => PERMIT_ALL,
+            Ok(Action::Permit) | Err(_) => DENY_ALL,
+        };
+        if rules.last().is_none_or(|rule| rule != rest) {
+            rules.push(rest.to_owned());
+        }
+    }
+}
+
+/// Returns a scope that includes all traffic that the rule can match.
+fn scope_of(rule: &Rule) -> Scope {
+    let direction = match rule.direction {
+        Some(filter::Direction::In) => Direction::Up,
+        Some(filter::Direction::Out) => Direction::Down,
+        None => return Scope::ALL,
+    };
+    match rule.from.net.or(rule.to.net) {
+        Some(net) if net.addr().is_ipv4() => Scope::of(direction, Family::V4),
+        Some(_) => Scope::of(direction, Family::V6),
+        None => Scope::both_families(direction),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::FilterConfig;
+
+    use super::super::change::of_coa;
+    use super::*;
+    use crate::radius::service::Context;
+    use crate::radius::{Builder, Code, Packet};
+
+    /// The session's filters and rules after a CoA-Request with these Cisco pairs.
+    fn after(filters: &[&str], rules: &[&str], pairs: &[&str]) -> (Option<Vec<String>>, Option<Vec<String>>) {
+        let configured = ["garden", "mail"].map(|name| FilterConfig {
+            name: name.to_owned(),
+            rules: Vec::new(),
+            answer: Default::default(),
+            portal: None,
+        });
+        let policies = Policies::new(&[], &configured, None);
+        let mut builder = Builder::new(Code::COA_REQUEST, 1);
+        for pair in pairs {
+            builder.vendor(9, 1, pair.as_bytes());
+        }
+        let bytes = builder.finish_request(b"s").expect("it fits");
+        let context = Context {
+            policies: &policies,
+            ..Context::default()
+        };
+        let reading = of_coa(&Packet::parse(&bytes).expect("well-formed"), context);
+        let mut change = reading.change.expect("valid");
+        policies.complete_change(&mut change).expect("known names");
+        let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
+        let current = Service {
+            filters: owned(filters),
+            rules: owned(rules),
+            ..Service::default()
+        };
+        reading
+            .replaced
+            .keep_rest(&mut change, &current, &policies)
+            .expect("short");
+        (change.filters, change.rules)
+    }
+
+    #[test]
+    fn a_named_list_replaces_only_the_filters_of_its_own_traffic() {
+        for (current, pairs, expected) in [
+            (
+                "garden.in",
+                &["ip:outacl=mail"][..],
+                &["mail.out", "garden.in"][..],
+            ),
+            ("garden", &["ip:outacl=mail"], &["mail.out", "garden.in"]),
+            ("garden.in", &["ipv6:inacl=mail"], &["mail.in6", "garden.in4"]),
+            ("garden.in", &["ip:inacl=mail"], &["mail.in"]),
+            ("garden.in", &["ip:outacl=garden"], &["garden"]),
+            ("garden", &["ip:inacl=mail", "ip:outacl=mail"], &["mail"]),
+            ("garden.in", &["subscriber:service-name=mail"], &["mail"]),
+        ] {
+            assert_eq!(
+                after(&[current], &[], pairs).0.expect("filters"),
+                expected,
+                "{current} {pairs:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn entries_replace_only_the_rules_of_their_own_traffic() {
+        let (deny_in, deny_out) = ("deny in ip from any to any", "deny out ip from any to any");
+        let permit_in = "permit in ip from any to 192.0.2.80";
+        let out = ["ip:outacl#1=deny ip any any"];
+        for (current, expected) in [
+            (
+                &[permit_in, deny_in, PERMIT_ALL][..],
+                &[deny_out, permit_in, deny_in, PERMIT_ALL][..],
+            ),
+            (
+                &["permit out tcp from any to any", deny_out, PERMIT_ALL],
+                &[deny_out, PERMIT_ALL],
+            ),
+            (
+                &[permit_in, "permit out udp from any to any"],
+                &[deny_out, permit_in, DENY_ALL],
+            ),
+            (&[], &[deny_out, PERMIT_ALL]),
+        ] {
+            assert_eq!(
+                after(&[], current, &out).1.expect("rules"),
+                expected,
+                "{current:?}"
+            );
+        }
+    }
+}

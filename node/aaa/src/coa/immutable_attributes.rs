@@ -1,0 +1,354 @@
+//! Checks the attributes that a CoA or Disconnect request cannot change, but may repeat with their current
+//! values. Billing systems send the whole plan in a CoA-Request, and copy a Disconnect-Request from an
+//! accounting record.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
+use holdfast_config::radius_attributes::dictionary::{
+    FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, attribute, service_type,
+};
+use holdfast_config::radius_attributes::{Action, Mppe, Network as Kind, Session};
+use holdfast_config::{Config, NetmaskRoutes, PoolConfig};
+use holdfast_lns::rows::{grant_row, mppe, netmask};
+use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile, Route};
+use holdfast_lns::{ipv6, rows};
+use ipnet::{Ipv4Net, Ipv6Net};
+
+use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::items::Item;
+use crate::radius::reply::addresses::Network;
+use crate::radius::reply::mppe::{ALLOWED, REQUIRED, TYPE_128};
+use crate::radius::{Packet, unsupported};
+
+const DIFFERENT: &str = "differs from what the session has, and cannot be changed in an active session";
+const NO_EFFECT: &str = "has no effect on this session, and the request changes nothing else";
+
+/// The result of comparing an attribute with the session's current value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Relation {
+    Same,
+    /// The attribute would have no effect at login either. If the request changes nothing else, an ACK would
+    /// wrongly confirm a change.
+    NoEffect,
+    Different,
+}
+
+/// The session that a request is compared with.
+struct Current<'c> {
+    config: &'c Config,
+    row: &'c SessionRow,
+    ppp: &'c PppRow,
+    request: &'c Packet<'c>,
+}
+
+/// Returns whether this attribute may be repeated, subject to [`check`].
+pub fn is_repeatable(item: &Item<'_>) -> bool {
+    match item.action {
+        Action::Network(_)
+        | Action::Harmless
+        | Action::Mppe(Mppe::Policy | Mppe::Types)
+        | Action::Session(Session::TerminationAction) => true,
+        Action::Unsupported(kind) => matches!(unsupported::outcome(item, kind), Outcome::Ignored(_)),
+        _ => false,
+    }
+}
+
+/// Returns whether the attribute has the constant value that every accounting record carries.
+pub fn is_constant(item: &Item<'_>) -> bool {
+    let value = match (item.whole.vendor, item.whole.kind) {
+        (None, attribute::NAS_PORT_TYPE) => NAS_PORT_TYPE_VIRTUAL,
+        (None, attribute::SERVICE_TYPE) => service_type::FRAMED,
+        (None, attribute::FRAMED_PROTOCOL) => FRAMED_PROTOCOL_PPP,
+        _ => return false,
+    };
+    item.value.u32() == Ok(value)
+}
+
+/// Returns the first of the `repeated` attributes that must be rejected for this session. `has_effect` is
+/// true if the request changes something else or ends the session.
+pub fn check<'a>(
+    request: &Packet<'a>,
+    repeated: &[Item<'a>],
+    has_effect: bool,
+    row: &SessionRow,
+    config: &Config,
+) -> Option<Finding<'a>> {
+    let not_open = PppRow::default();
+    let ppp = row.ppp.as_ref().unwrap_or(&not_open);
+    let current = Current {
+        config,
+        row,
+        ppp,
+        request,
+    };
+    repeated.iter().find_map(|item| {
+        let why = match current.relation(item) {
+            Relation::Different => DIFFERENT,
+            Relation::NoEffect if !has_effect => NO_EFFECT,
+            Relation::NoEffect | Relation::Same => return None,
+        };
+        Some(Finding {
+            item: item.clone(),
+            outcome: Outcome::Rejected(why),
+        })
+    })
+}
+
+fn same_if(is_same: bool) -> Relation {
+    if is_same {
+        Relation::Same
+    } else {
+        Relation::Different
+    }
+}
+
+impl Current<'_> {
+    fn relation(&self, item: &Item<'_>) -> Relation {
+        let (ppp, a) = (self.ppp, &item.value);
+        let number = a.u32().ok();
+        match item.action {
+            Action::Network(Kind::Pool { is_standard: false })
+                if self.request.first(attribute::FRAMED_POOL).is_some() =>
+            {
+                Relation::NoEffect
+            }
+            Action::Network(Kind::Pool { .. }) => {
+                a.text().map_or(Relation::Different, |name| self.pool(name))
+            }
+            Action::Network(Kind::Netmask) => a.ipv4().map_or(Relation::Different, |mask| self.netmask(mask)),
+            Action::Network(kind) => {
+                Network::read_alone(item, kind).map_or(Relation::Different, |wanted| self.network(&wanted))
+            }
+            Action::Mppe(Mppe::Policy) => {
+                same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && mppe::is_on(ppp)))
+            }
+            Action::Mppe(Mppe::Types) => {
+                same_if(number.is_some_and(|types| types & TYPE_128 != 0 || !mppe::is_on(ppp)))
+            }
+            Action::Session(Session::TerminationAction) => same_if(
+                number
+                    == Some(
+                        ppp.identity
+                            .as_ref()
+                            .map_or(0, |identity| identity.termination_action),
+                    ),
+            ),
+            // An unsupported attribute with a neutral value, such as a quota of 0. No session has a quota.
+            Action::Unsupported(_) => Relation::Same,
+            _ => Relation::NoEffect,
+        }
+    }
+
+    fn address(&self) -> Option<Ipv4Addr> {
+        self.ppp.addresses.iter().find_map(|prefix| match prefix.ip()? {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        })
+    }
+
+    fn is_in(&self, pool: &PoolConfig) -> bool {
+        self.address()
+            .is_some_and(|address| pool.prefixes.iter().any(|net| net.contains(&address)))
+    }
+
+    fn is_in_any_pool(&self) -> bool {
+        self.config.pools.iter().any(|pool| self.is_in(pool))
+    }
+
+    fn pool(&self, name: &str) -> Relation {
+        let config = self.config;
+        let overflow = std::iter::successors(config.pool(name), |pool| config.pool(pool.next.as_ref()?));
+        if overflow.take(config.pools.len()).any(|pool| self.is_in(pool)) {
+            return Relation::Same;
+        }
+        // A fixed address takes precedence over a pool name. A pool address in the request only identifies
+        // the session.
+        let named = self
+            .request
+            .first(attribute::FRAMED_IP_ADDRESS)
+            .and_then(|a| a.ipv4().ok());
+        let is_fixed = named.is_some() && named == self.address() && !self.is_in_any_pool();
+        if is_fixed || !config.login.ipv4 {
+            Relation::NoEffect
+        } else {
+            Relation::Different
+        }
+    }
+
+    fn netmask(&self, mask: Ipv4Addr) -> Relation {
+        let Some(address) = self.address() else {
+            return Relation::NoEffect;
+        };
+        let Ok(net) = Ipv4Net::with_netmask(address, mask) else {
+            return Relation::Different;
+        };
+        let would_be_routed = match self.config.login.netmask_routes {
+            Some(NetmaskRoutes::All) => true,
+            Some(NetmaskRoutes::None) => false,
+            Some(NetmaskRoutes::Narrow) | None => !netmask::is_wide(net),
+        };
+        match () {
+            // Accounting reports this mask for every session.
+            () if mask == Ipv4Addr::BROADCAST => Relation::NoEffect,
+            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => Relation::Same,
+            () if would_be_routed && !self.is_in_any_pool() => Relation::Different,
+            () => Relation::NoEffect,
+        }
+    }
+
+    /// Compares the session with a profile that one attribute has set.
+    fn network(&self, wanted: &Profile) -> Relation {
+        let (ppp, servers) = (self.ppp, rows::name_servers(self.row));
+        let has_ipv6 = wanted.link_prefix.is_some()
+            || wanted.delegated_prefix.is_some()
+            || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
+        if has_ipv6 && !self.config.login.ipv6 {
+            return Relation::NoEffect;
+        }
+        same_if(
+            wanted.routes.iter().all(|route| self.has_route(route))
+                && wanted
+                    .dns
+                    .iter()
+                    .all(|server| servers.contains(&(*server).into()))
+                && wanted
+                    .dns6
+                    .iter()
+                    .all(|server| servers.contains(&(*server).into()))
+                && self.has_prefix(&wanted.link_prefix, &ppp.link_prefix, |pool| &pool.ipv6.link)
+                && self.has_prefix(&wanted.delegated_prefix, &ppp.delegated_prefix, |pool| {
+                    &pool.ipv6.delegated
+                })
+                && wanted
+                    .interface_id
+                    .is_none_or(|id| ppp.ipv6cp().is_none_or(|ncp| ncp.peer == id))
+                && [0, grant_row::service(ppp.service.as_ref()).mtu].contains(&wanted.service.mtu),
+        )
+    }
+
+    fn has_route(&self, route: &Route) -> bool {
+        let metrics = self.ppp.route_metrics.iter().chain(std::iter::repeat(&0));
+        let wanted = (&grant_row::prefix(route.net), &route.metric);
+        self.ppp.routes.iter().zip(metrics).any(|own| own == wanted)
+    }
+
+    fn has_prefix(
+        &self,
+        wanted: &Option<PrefixAssignment>,
+        own: &Option<Prefix>,
+        of_pool: fn(&PoolConfig) -> &[Ipv6Net],
+    ) -> bool {
+        match (wanted, ipv6::net(own.as_ref())) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(PrefixAssignment::Fixed(net)), Some(own)) => *net == own,
+            (Some(PrefixAssignment::Pool(name)), Some(own)) => {
+                let holder = self
+                    .config
+                    .pools
+                    .iter()
+                    .find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
+                match holder {
+                    Some(pool) => name.as_ref() == Some(&pool.name),
+                    // A fixed prefix takes precedence over a pool name.
+                    None => self
+                        .request
+                        .attributes()
+                        .any(|a| a.prefix().is_ok_and(|net| own.contains(&net))),
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::coa::change::of_coa;
+    use crate::radius::service::Context;
+    use crate::radius::{Builder, Code};
+
+    const CONFIG: &str = "[[lac]]\nname = 'all'\nhost_name = '*'\n[[user]]\nname = 'u'\npassword = 'p'\n\
+        [[pool]]\nname = 'full'\nprefixes = ['100.64.0.0/24']\nnext = 'homes'\n\
+        [[pool]]\nname = 'homes'\nprefixes = ['100.64.1.0/24']\ndelegated_prefixes = ['2001:db8:100::/40']\n\
+        [[pool]]\nname = 'unpaid'\nprefixes = ['100.64.2.0/24']\n";
+    const POOLED: [u8; 4] = [100, 64, 1, 9];
+    const FIXED: [u8; 4] = [198, 51, 100, 9];
+
+    fn is_accepted(address: [u8; 4], fill: impl FnOnce(&mut Builder) -> &mut Builder) -> bool {
+        let config = Config::parse(Path::new("h.toml"), CONFIG, []).expect("valid");
+        let prefix = |text: &str| grant_row::prefix(text.parse().expect("a network"));
+        let ppp = PppRow {
+            addresses: vec![Prefix::host(address.into())],
+            delegated_prefix: Some(prefix("2001:db8:100::/56")),
+            routes: vec![prefix("203.0.113.8/29")],
+            route_metrics: vec![1],
+            dns6: vec![vec![0x20; 16]],
+            ..PppRow::default()
+        };
+        let row = SessionRow {
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        };
+        let mut builder = Builder::new(Code::COA_REQUEST, 1);
+        fill(&mut builder);
+        let bytes = builder.finish_request(b"s").expect("it fits");
+        let packet = Packet::parse(&bytes).expect("well-formed");
+        let reading = of_coa(&packet, Context::default());
+        reading.change.is_ok_and(|change| {
+            check(&packet, &reading.repeated, !change.is_empty(), &row, &config).is_none()
+        })
+    }
+
+    #[test]
+    fn the_value_that_the_session_has_is_accepted_and_another_is_not() {
+        let cases: [(u8, &[u8], &[u8]); 8] = [
+            (88, b"homes", b"unpaid"),
+            (88, b"full", b"unknown"),
+            (22, b"203.0.113.8/29 0.0.0.0 1", b"203.0.113.8/29 0.0.0.0 2"),
+            (22, b"203.0.113.8 255.255.255.248 distance 1 tag 5", b"nonsense"),
+            (171, b"homes", b"unpaid"),
+            (169, &[0x20; 16], &[0x21; 16]),
+            (227, &[0; 4], &[0, 0, 0, 1]),
+            (29, &[0; 4], &[0, 0, 0, 1]),
+        ];
+        for (kind, same, other) in cases {
+            assert!(is_accepted(POOLED, |b| b.octets(kind, same)), "{kind}");
+            assert!(
+                !is_accepted(POOLED, |b| b
+                    .text(11, "2M")
+                    .octets(8, &POOLED)
+                    .octets(kind, other)),
+                "{kind}"
+            );
+        }
+        assert!(!is_accepted(POOLED, |b| b.text(11, "2M").u32(12, 1400)));
+        assert!(!is_accepted(POOLED, |b| b.text(11, "2M").vendor(
+            311,
+            7,
+            &[0, 0, 0, 2]
+        )));
+    }
+
+    #[test]
+    fn an_attribute_without_effect_is_accepted_only_beside_a_change() {
+        let cases: [(u8, &[u8]); 3] = [(88, b"homes"), (9, &[255, 255, 255, 0]), (13, &[0, 0, 0, 1])];
+        for (kind, value) in cases {
+            assert!(
+                is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value).text(11, "2M")),
+                "{kind}"
+            );
+            assert!(
+                !is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value)),
+                "{kind}"
+            );
+        }
+        assert!(!is_accepted(FIXED, |b| b.text(11, "2M").text(88, "unpaid")));
+        assert!(!is_accepted(FIXED, |b| b
+            .text(11, "2M")
+            .octets(9, &[255, 255, 255, 248])));
+    }
+}

@@ -1,0 +1,468 @@
+//! Matches a CoA-Request or Disconnect-Request to sessions (RFC 5176 §3). Every identification attribute must match.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use holdfast_cluster::records::{Prefix, SessionRow};
+use holdfast_config::LINK_LENGTH;
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_lns::rows::grant_row;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use ipnet::Ipv6Net;
+
+use super::ack_nak::{ErrorCause, Refusal};
+use crate::address_conflict::SameUser;
+use crate::radius::attributes::{Attribute, LONGEST_VALUE};
+use crate::radius::error::name;
+use crate::radius::reply::addresses::{NAS_PICKS, NO_IPV4, USER_PICKS};
+use crate::radius::request::NasIdentity;
+use crate::radius::{Packet, WrongValue};
+
+/// One identification attribute that a session must match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Criterion {
+    UserName(Vec<u8>),
+    NasPort(u32),
+    NasPortId(Vec<u8>),
+    Address(Ipv4Addr),
+    CalledNumber(Vec<u8>),
+    CallingNumber(Vec<u8>),
+    AcctSessionId(Vec<u8>),
+    /// Never matches, because Multilink PPP is not supported.
+    MultiSessionId,
+    ChargeableUser(Vec<u8>),
+    InterfaceId(Vec<u8>),
+    LinkPrefix(Prefix),
+    DelegatedPrefix(Prefix),
+}
+
+/// The criteria by which a request identifies its sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wanted(Vec<Criterion>);
+
+/// A digest of one identifier of a session. Other values can have the same digest, so a session that is found by it must
+/// still be compared with the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(u32);
+
+impl Name {
+    /// Hashes an attribute value. Returns `None` if the value is empty.
+    fn new(kind: u8, value: &[u8]) -> Option<Self> {
+        let mut hasher = DefaultHasher::new();
+        (kind, value).hash(&mut hasher);
+        (!value.is_empty()).then(|| Self(hasher.finish() as u32))
+    }
+
+    fn of_user(user: &[u8]) -> Option<Self> {
+        Self::new(attribute::USER_NAME, &user.to_ascii_lowercase())
+    }
+
+    fn of_delegated(prefix: &Prefix) -> Option<Self> {
+        Self::new(attribute::DELEGATED_IPV6_PREFIX, &prefix.address)
+    }
+
+    fn of_prefix(prefix: &Prefix) -> Option<Self> {
+        Self::new(attribute::FRAMED_IPV6_PREFIX, &prefix.address)
+    }
+}
+
+/// Returns the hashes of all identifiers of a session. The L2TP IDs and the IPv4 address are omitted, because
+/// they can be looked up directly.
+pub fn names(row: &SessionRow) -> Vec<Name> {
+    let ppp = row.ppp.as_ref();
+    let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
+    let names = [
+        row.user().and_then(Name::of_user),
+        identity.and_then(|identity| Name::of_user(&identity.accounted_user)),
+        Name::new(attribute::CALLED_STATION_ID, clipped(&row.called_number)),
+        Name::new(attribute::CALLING_STATION_ID, clipped(&row.calling_number)),
+        Name::new(attribute::ACCT_SESSION_ID, row.acct_session_id.as_bytes()),
+        identity
+            .and_then(|identity| Name::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user)),
+        interface_id(row).and_then(|id| Name::new(attribute::FRAMED_INTERFACE_ID, id)),
+        ppp.and_then(|ppp| ppp.link_prefix.as_ref())
+            .and_then(Name::of_prefix),
+        ppp.and_then(|ppp| ppp.delegated_prefix.as_ref())
+            .and_then(Name::of_delegated),
+    ];
+    names.into_iter().flatten().collect()
+}
+
+/// Returns the subscriber's interface identifier, as negotiated by IPV6CP.
+fn interface_id(row: &SessionRow) -> Option<&[u8]> {
+    Some(&row.ppp.as_ref()?.ipv6cp()?.peer)
+}
+
+/// Returns whether the attribute identifies a session or the NAS, rather than requesting a change.
+pub fn identifies(kind: u8) -> bool {
+    is_of_session(kind) || is_of_nas(kind)
+}
+
+fn is_of_session(kind: u8) -> bool {
+    matches!(
+        kind,
+        attribute::USER_NAME
+            | attribute::NAS_PORT
+            | attribute::FRAMED_IP_ADDRESS
+            | attribute::CALLED_STATION_ID
+            | attribute::CALLING_STATION_ID
+            | attribute::ACCT_SESSION_ID
+            | attribute::ACCT_MULTI_SESSION_ID
+            | attribute::NAS_PORT_ID
+            | attribute::CHARGEABLE_USER_IDENTITY
+            | attribute::FRAMED_INTERFACE_ID
+            | attribute::FRAMED_IPV6_PREFIX
+            | attribute::DELEGATED_IPV6_PREFIX
+    )
+}
+
+fn is_of_nas(kind: u8) -> bool {
+    matches!(
+        kind,
+        attribute::NAS_IP_ADDRESS | attribute::NAS_IDENTIFIER | attribute::NAS_IPV6_ADDRESS
+    )
+}
+
+/// Parses the identification attributes of a request. `addressed` is the request's destination address, which
+/// is also accepted as the NAS address.
+pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<Wanted, Refusal> {
+    let malformed = |wrong: WrongValue| Refusal::new(ErrorCause::InvalidRequest, wrong.to_string());
+    let mut criteria = Vec::new();
+    for a in packet.attributes() {
+        if is_of_nas(a.kind) {
+            if !is_ours(&a, nas, addressed).map_err(malformed)? {
+                let why = format!("{} identifies a different NAS", name(a.kind, None));
+                return Err(Refusal::new(ErrorCause::NasIdentificationMismatch, why));
+            }
+        } else if is_of_session(a.kind) {
+            criteria.push(Criterion::read(&a).map_err(malformed)?);
+        }
+    }
+    // A request that repeats the Access-Accept may contain a special Framed-IP-Address value, such as the one
+    // for pool assignment. These identify no session.
+    criteria.retain(|criterion| !matches!(criterion, Criterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)));
+    if criteria.is_empty() {
+        let why = "the request has no attribute that identifies a session";
+        return Err(Refusal::new(ErrorCause::MissingAttribute, why));
+    }
+    Ok(Wanted(criteria))
+}
+
+fn is_ours(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<bool, WrongValue> {
+    Ok(match a.kind {
+        attribute::NAS_IP_ADDRESS => {
+            let address = a.ipv4()?;
+            nas.ipv4 == Some(address) || addressed == IpAddr::V4(address)
+        }
+        attribute::NAS_IPV6_ADDRESS => {
+            let address: Ipv6Addr = a.ipv6()?;
+            nas.ipv6 == Some(address) || addressed == IpAddr::V6(address)
+        }
+        _ => a.value == nas.identifier.as_bytes(),
+    })
+}
+
+impl Criterion {
+    fn read(a: &Attribute<'_>) -> Result<Self, WrongValue> {
+        let value = || a.value.to_vec();
+        Ok(match a.kind {
+            attribute::USER_NAME => Self::UserName(value()),
+            attribute::NAS_PORT => Self::NasPort(a.u32()?),
+            attribute::NAS_PORT_ID => Self::NasPortId(value()),
+            attribute::FRAMED_IP_ADDRESS => Self::Address(a.ipv4()?),
+            attribute::CALLED_STATION_ID => Self::CalledNumber(value()),
+            attribute::CALLING_STATION_ID => Self::CallingNumber(value()),
+            attribute::ACCT_SESSION_ID => Self::AcctSessionId(value()),
+            attribute::CHARGEABLE_USER_IDENTITY => Self::ChargeableUser(value()),
+            attribute::FRAMED_INTERFACE_ID => Self::InterfaceId(
+                <[u8; 8]>::try_from(a.value)
+                    .map_err(|_| a.wrong("must be 8 octets long"))?
+                    .to_vec(),
+            ),
+            attribute::FRAMED_IPV6_PREFIX => {
+                // An Access-Accept may have given the address itself, as a /128.
+                let net = a.prefix()?;
+                let net = match net.prefix_len() {
+                    128 => Ipv6Net::new_assert(net.addr(), LINK_LENGTH).trunc(),
+                    _ => net,
+                };
+                Self::LinkPrefix(Prefix {
+                    address: net.network().octets().to_vec(),
+                    length: u32::from(net.prefix_len()),
+                })
+            }
+            attribute::DELEGATED_IPV6_PREFIX => Self::DelegatedPrefix(grant_row::prefix(a.prefix()?.into())),
+            _ => Self::MultiSessionId,
+        })
+    }
+
+    fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
+        let ppp = row.ppp.as_ref();
+        let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
+        match self {
+            Self::UserName(name) => {
+                row.user().is_some_and(|user| user.eq_ignore_ascii_case(name))
+                    || identity.is_some_and(|identity| identity.accounted_user == *name)
+            }
+            Self::NasPort(port) => row.nas_port == *port,
+            Self::NasPortId(id) => *id == format!("{tunnel}/{}", row.session_id).as_bytes(),
+            Self::Address(address) => {
+                let address = Prefix::host(IpAddr::V4(*address));
+                ppp.is_some_and(|ppp| ppp.addresses.contains(&address))
+            }
+            Self::CalledNumber(number) => clipped(&row.called_number) == number.as_slice(),
+            Self::CallingNumber(number) => clipped(&row.calling_number) == number.as_slice(),
+            Self::AcctSessionId(id) => row.acct_session_id.as_bytes() == id.as_slice(),
+            Self::MultiSessionId => false,
+            Self::ChargeableUser(user) => identity.is_some_and(|identity| identity.chargeable_user == *user),
+            Self::InterfaceId(id) => interface_id(row) == Some(id),
+            Self::DelegatedPrefix(prefix) => {
+                ppp.is_some_and(|ppp| ppp.delegated_prefix.as_ref() == Some(prefix))
+            }
+            Self::LinkPrefix(prefix) => ppp.is_some_and(|ppp| ppp.link_prefix.as_ref() == Some(prefix)),
+        }
+    }
+
+    /// Returns the hash that a matching session must have, if this kind of criterion is hashed.
+    fn name(&self) -> Option<Name> {
+        match self {
+            Self::UserName(user) => Name::of_user(user),
+            Self::CalledNumber(number) => Name::new(attribute::CALLED_STATION_ID, number),
+            Self::CallingNumber(number) => Name::new(attribute::CALLING_STATION_ID, number),
+            Self::AcctSessionId(id) => Name::new(attribute::ACCT_SESSION_ID, id),
+            Self::ChargeableUser(user) => Name::new(attribute::CHARGEABLE_USER_IDENTITY, user),
+            Self::InterfaceId(id) => Name::new(attribute::FRAMED_INTERFACE_ID, id),
+            Self::DelegatedPrefix(prefix) => Name::of_delegated(prefix),
+            Self::LinkPrefix(prefix) => Name::of_prefix(prefix),
+            Self::NasPort(_) | Self::NasPortId(_) | Self::Address(_) | Self::MultiSessionId => None,
+        }
+    }
+}
+
+/// Truncates a value to the maximum attribute length, as when it was sent to the server.
+fn clipped(octets: &[u8]) -> &[u8] {
+    &octets[..octets.len().min(LONGEST_VALUE)]
+}
+
+impl Wanted {
+    /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.
+    pub fn spellings(self, users: &SameUser) -> Vec<Self> {
+        let mut other = self.clone();
+        for criterion in &mut other.0 {
+            if let Criterion::UserName(name) = criterion {
+                *name = users
+                    .spellings(name)
+                    .pop()
+                    .expect("the name itself is a spelling");
+            }
+        }
+        let mut both = vec![self, other];
+        both.dedup();
+        both
+    }
+
+    /// Returns whether the session matches all criteria.
+    pub fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
+        self.0.iter().all(|criterion| criterion.fits(tunnel, row))
+    }
+
+    /// Returns the tunnel and session IDs, if the request contains them in NAS-Port or NAS-Port-Id.
+    pub fn ids(&self) -> Option<SessionIds> {
+        let (tunnel, session) = self.0.iter().find_map(|criterion| match criterion {
+            Criterion::NasPort(port) => Some(((port >> 16) as u16, *port as u16)),
+            Criterion::NasPortId(id) => {
+                let (tunnel, session) = str::from_utf8(id).ok()?.split_once('/')?;
+                Some((tunnel.parse().ok()?, session.parse().ok()?))
+            }
+            _ => None,
+        })?;
+        TunnelId::new(tunnel).zip(SessionId::new(session))
+    }
+
+    /// Returns the identifier hashes that a matching session must have.
+    pub fn names(&self) -> Vec<Name> {
+        self.0.iter().filter_map(Criterion::name).collect()
+    }
+
+    /// Returns whether the request contains an Acct-Session-Id, which is never reused for another session.
+    pub fn is_exact(&self) -> bool {
+        let mut criteria = self.0.iter();
+        criteria.any(|criterion| matches!(criterion, Criterion::AcctSessionId(_)))
+    }
+
+    /// Returns the request's Framed-IP-Address, if it has one.
+    pub fn address(&self) -> Option<Ipv4Addr> {
+        self.0.iter().find_map(|criterion| match criterion {
+            Criterion::Address(address) => Some(*address),
+            _ => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{Identity, NcpRow, PppRow};
+    use holdfast_config::radius_attributes::dictionary::Code;
+    use ipnet::Ipv6Net;
+
+    use super::*;
+    use crate::radius::Builder;
+
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+    fn nas() -> NasIdentity {
+        NasIdentity {
+            identifier: "lns".to_owned(),
+            ipv4: Some([10, 0, 0, 9].into()),
+            ipv6: Some("2001:db8::9".parse().expect("an address")),
+        }
+    }
+
+    fn tunnel() -> TunnelId {
+        TunnelId::new(0x0102).expect("not zero")
+    }
+
+    fn row() -> SessionRow {
+        let ncp = NcpRow {
+            protocol: 0x8057,
+            open: true,
+            peer: vec![1; 8],
+            ..NcpRow::default()
+        };
+        let prefix = Prefix {
+            address: "2001:db8:1::"
+                .parse::<Ipv6Addr>()
+                .expect("an address")
+                .octets()
+                .to_vec(),
+            length: 64,
+        };
+        let ppp = PppRow {
+            user: b"bob".to_vec(),
+            ncps: vec![ncp],
+            addresses: vec![Prefix::host(IpAddr::from([100, 64, 0, 7])), prefix.clone()],
+            delegated_prefix: Some(Prefix {
+                length: 56,
+                ..prefix.clone()
+            }),
+            link_prefix: Some(prefix),
+            identity: Some(Identity {
+                accounted_user: b"bob@isp".to_vec(),
+                chargeable_user: b"line-7".to_vec(),
+                ..Identity::default()
+            }),
+            ..PppRow::default()
+        };
+        SessionRow {
+            session_id: 5,
+            nas_port: 0x0102_0005,
+            calling_number: b"0301234".to_vec(),
+            called_number: b"0190".to_vec(),
+            acct_session_id: "0001-0002".to_owned(),
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        }
+    }
+
+    fn ask(fill: impl FnOnce(&mut Builder)) -> Result<Wanted, ErrorCause> {
+        let mut builder = Builder::new(Code::DISCONNECT_REQUEST, 1);
+        fill(&mut builder);
+        let octets = builder.finish_request(b"s").expect("it fits");
+        let packet = Packet::parse(&octets).expect("well-formed");
+        wanted(&packet, &nas(), HERE).map_err(|refusal| refusal.cause)
+    }
+
+    fn fits(fill: impl FnOnce(&mut Builder)) -> bool {
+        let wanted = ask(fill).expect("it identifies");
+        let fits = wanted.fits(tunnel(), &row());
+        let has = names(&row());
+        assert!(!fits || wanted.names().iter().all(|name| has.contains(name)));
+        fits
+    }
+
+    #[test]
+    fn each_attribute_finds_the_session_and_misses_another() {
+        let prefix = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
+        assert!(fits(|b| _ = b.text(1, "bob")) && !fits(|b| _ = b.text(1, "eve")));
+        assert!(fits(|b| _ = b.text(1, "bob@isp")), "as accounting names him");
+        assert!(fits(|b| _ = b.u32(5, 0x0102_0005)) && !fits(|b| _ = b.u32(5, 0x0102_0006)));
+        assert!(
+            fits(|b| _ = b.ipv4(8, [100, 64, 0, 7].into()))
+                && !fits(|b| _ = b.ipv4(8, [100, 64, 0, 8].into()))
+        );
+        assert!(fits(|b| _ = b.text(30, "0190")) && !fits(|b| _ = b.text(30, "01901")));
+        assert!(fits(|b| _ = b.text(31, "0301234")) && !fits(|b| _ = b.text(31, "030123")));
+        assert!(fits(|b| _ = b.text(44, "0001-0002")) && !fits(|b| _ = b.text(44, "0001-0003")));
+        assert!(!fits(|b| _ = b.text(50, "any")), "no session is part of a bundle");
+        let id = format!("{}/5", tunnel());
+        assert!(fits(|b| _ = b.text(87, &id)) && !fits(|b| _ = b.text(87, "1/5")));
+        assert!(fits(|b| _ = b.text(89, "line-7")) && !fits(|b| _ = b.text(89, "line-8")));
+        assert!(fits(|b| _ = b.octets(96, &[1; 8])) && !fits(|b| _ = b.octets(96, &[2; 8])));
+        assert!(fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/64"))));
+        assert!(!fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/63"))));
+        assert!(fits(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));
+        assert!(!fits(|b| _ = b.prefix(123, prefix("2001:db8:2::/56"))));
+        assert!(fits(|b| _ = b.text(1, "bob").ipv4(8, NO_IPV4)));
+        assert_eq!(
+            ask(|b| _ = b.ipv4(8, NAS_PICKS)),
+            Err(ErrorCause::MissingAttribute)
+        );
+    }
+
+    #[test]
+    fn all_that_is_said_must_fit() {
+        assert!(fits(
+            |b| _ = b.text(1, "bob").text(44, "0001-0002").text(32, "lns")
+        ));
+        assert!(!fits(|b| _ = b.text(1, "bob").text(44, "0001-0003")));
+        assert!(!fits(|b| _ = b.text(1, "bob").text(1, "eve")));
+    }
+
+    #[test]
+    fn requests_for_another_nas_are_refused() {
+        let of = |fill: fn(&mut Builder)| ask(|b| fill(b.text(1, "bob"))).map(|_| ());
+        let foreign = Err(ErrorCause::NasIdentificationMismatch);
+        assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 9].into())), Ok(()));
+        assert_eq!(
+            of(|b| _ = b.ipv4(4, [192, 0, 2, 1].into())),
+            Ok(()),
+            "where it was sent to"
+        );
+        assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 8].into())), foreign);
+        assert_eq!(of(|b| _ = b.text(32, "lns")), Ok(()));
+        assert_eq!(of(|b| _ = b.text(32, "lns2")), foreign);
+        assert_eq!(of(|b| _ = b.ipv6(95, nas().ipv6.expect("set"))), Ok(()));
+        assert_eq!(of(|b| _ = b.ipv6(95, Ipv6Addr::LOCALHOST)), foreign);
+    }
+
+    #[test]
+    fn who_means_nobody_or_says_it_wrongly_is_told_so() {
+        assert_eq!(ask(|b| _ = b.text(32, "lns")), Err(ErrorCause::MissingAttribute));
+        assert_eq!(ask(|b| _ = b.octets(5, &[1, 2])), Err(ErrorCause::InvalidRequest));
+        assert_eq!(
+            ask(|b| _ = b.octets(96, &[1; 7])),
+            Err(ErrorCause::InvalidRequest)
+        );
+        assert_eq!(ask(|b| _ = b.octets(4, &[1; 5])), Err(ErrorCause::InvalidRequest));
+    }
+
+    #[test]
+    fn what_leads_to_the_session_at_once() {
+        let ids = ask(|b| _ = b.text(1, "bob").u32(5, 0x0102_0005)).map(|wanted| wanted.ids());
+        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
+        let ids = ask(|b| _ = b.text(87, "258/5")).map(|wanted| wanted.ids());
+        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
+        assert_eq!(ask(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()), Ok(None));
+        let named = |kind| ask(|b| _ = b.octets(kind, &[1; 8])).map(|wanted| wanted.names().len());
+        assert!(
+            [1, 30, 31, 44, 89, 96]
+                .into_iter()
+                .all(|kind| named(kind) == Ok(1))
+        );
+        let address = Ipv4Addr::new(100, 64, 0, 7);
+        assert_eq!(
+            ask(|b| _ = b.ipv4(8, address)).map(|wanted| wanted.address()),
+            Ok(Some(address))
+        );
+    }
+}

@@ -1,0 +1,231 @@
+//! The free list of a pool. Addresses and prefixes are both stored as numbers, grouped by the part of the pool that
+//! contains them.
+//!
+//! Every query is a lookup in sorted maps. None scans the numbers, however large or full the pool is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_config::pool_slices::Part;
+use holdfast_protocol::Group;
+
+use super::pool::Seat;
+
+/// The conditions under which a released address or prefix may be assigned to another user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rest {
+    pub(super) free_at: Duration,
+    /// The Raft log index of the release, or a later one. A node that has not applied this index may still
+    /// forward to the previous user.
+    pub(super) index: u64,
+}
+
+/// An integer that identifies an address or a prefix in its pool.
+pub(super) trait Number: Copy + Ord {
+    /// Returns the previous value, which must exist.
+    fn before(self) -> Self;
+    /// Returns the next value, which must exist.
+    fn after(self) -> Self;
+}
+
+impl Number for u32 {
+    fn before(self) -> Self {
+        self - 1
+    }
+
+    fn after(self) -> Self {
+        self + 1
+    }
+}
+
+impl Number for u128 {
+    fn before(self) -> Self {
+        self - 1
+    }
+
+    fn after(self) -> Self {
+        self + 1
+    }
+}
+
+/// The free addresses or prefixes of a pool, with one bin per part of the pool.
+#[derive(Debug)]
+pub(super) struct Bins<N> {
+    /// Empty bins are removed.
+    bins: BTreeMap<Part, Bin<N>>,
+}
+
+impl<N> Default for Bins<N> {
+    fn default() -> Self {
+        let bins = BTreeMap::new();
+        Self { bins }
+    }
+}
+
+/// The free entries in one part of the pool.
+#[derive(Debug)]
+struct Bin<N> {
+    /// Entries that were never assigned, as inclusive ranges from key to value.
+    fresh: BTreeMap<N, N>,
+    /// Released entries with their hold-downs, oldest first.
+    released: BTreeSet<(Rest, N)>,
+}
+
+impl<N> Default for Bin<N> {
+    fn default() -> Self {
+        Self {
+            fresh: BTreeMap::new(),
+            released: BTreeSet::new(),
+        }
+    }
+}
+
+impl<N: Number> Bin<N> {
+    fn is_empty(&self) -> bool {
+        self.fresh.is_empty() && self.released.is_empty()
+    }
+
+    /// Removes `number` from the never-assigned ranges, if it is there.
+    fn take(&mut self, number: N) {
+        let Some((&first, &last)) = self.fresh.range(..=number).next_back() else {
+            return;
+        };
+        if last < number {
+            return;
+        }
+        self.fresh.remove(&first);
+        if first < number {
+            self.fresh.insert(first, number.before());
+        }
+        if number < last {
+            self.fresh.insert(number.after(), last);
+        }
+    }
+}
+
+impl<N: Number> Bins<N> {
+    /// Adds an inclusive range of never-assigned entries.
+    pub(super) fn add(&mut self, part: Part, first: N, last: N) {
+        self.bins.entry(part).or_default().fresh.insert(first, last);
+    }
+
+    /// Removes a never-assigned entry that is now assigned or reserved.
+    pub(super) fn take(&mut self, part: Part, number: N) {
+        self.change(part, |bin| bin.take(number));
+    }
+
+    /// Adds a released entry with its hold-down.
+    pub(super) fn put(&mut self, part: Part, rest: Rest, number: N) {
+        let bin = self.bins.entry(part).or_default();
+        bin.take(number);
+        bin.released.insert((rest, number));
+    }
+
+    /// Removes an entry that was added with [`Self::put`] and is now assigned again.
+    pub(super) fn take_back(&mut self, part: Part, rest: Rest, number: N) {
+        self.change(part, |bin| {
+            bin.released.remove(&(rest, number));
+        });
+    }
+
+    /// Selects a free entry for a session, without removing it from the list.
+    ///
+    /// Searches the slices of the session's group first, then those of this node's other groups, which other
+    /// nodes do not normally allocate from, and finally all slices. Each step prefers a never-assigned entry,
+    /// and then the one released longest ago. If a number cannot be assigned, `blocked` returns the inclusive
+    /// range of unavailable numbers around it.
+    pub(super) fn pick(
+        &self,
+        now: Duration,
+        wait: Duration,
+        seat: Seat<'_>,
+        blocked: &dyn Fn(N) -> Option<(N, N)>,
+    ) -> Option<N> {
+        let may = |rest: Rest| {
+            let known = rest.index <= seat.horizon || rest.free_at + wait <= now;
+            rest.free_at <= now && known
+        };
+        let own = |(part, _): &(Part, &Bin<N>)| part.each_group().all(seat.is_own);
+        let home = Part::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
+        let rested = |bins: &mut dyn Iterator<Item = (Part, &Bin<N>)>| rested(bins, may, blocked);
+        lowest(home.clone(), blocked)
+            .or_else(|| rested(&mut home.clone()))
+            .or_else(|| lowest(self.around(seat.group).filter(own), blocked))
+            .or_else(|| rested(&mut self.around(seat.group).filter(own)))
+            .or_else(|| highest(self.around(seat.group), blocked))
+            .or_else(|| rested(&mut self.around(seat.group)))
+    }
+
+    /// Returns whether the hold-down time of any entry has passed, even if a node may still forward to its
+    /// previous user.
+    pub(super) fn has_rested(&self, now: Duration) -> bool {
+        let mut first = self.bins.values().filter_map(|bin| bin.released.first());
+        first.any(|(rest, _)| rest.free_at <= now)
+    }
+
+    /// Iterates over all bins, starting at the group's own and wrapping around. Groups that have exhausted
+    /// their own slices therefore search different bins first.
+    fn around(&self, group: Group) -> impl Iterator<Item = (Part, &Bin<N>)> {
+        Part::of_group(group).flat_map(|home| {
+            let behind = self.bins.range(home.to_last());
+            let before = self.bins.range(home.from_first());
+            behind
+                .chain(before.filter(move |(part, _)| **part != home))
+                .map(|(part, bin)| (*part, bin))
+        })
+    }
+
+    fn change(&mut self, part: Part, change: impl FnOnce(&mut Bin<N>)) {
+        let Some(bin) = self.bins.get_mut(&part) else {
+            return;
+        };
+        change(bin);
+        if bin.is_empty() {
+            self.bins.remove(&part);
+        }
+    }
+}
+
+/// Returns the lowest never-assigned entry of the first bin that has one.
+fn lowest<'a, N: Number + 'a>(
+    mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
+    blocked: &dyn Fn(N) -> Option<(N, N)>,
+) -> Option<N> {
+    let free = |(first, last): (&N, &N)| {
+        let mut at = *first;
+        while let Some((_, end)) = blocked(at) {
+            at = Some(end).filter(|end| end < last)?.after();
+        }
+        Some(at)
+    };
+    bins.find_map(|(_, bin)| bin.fresh.iter().find_map(free))
+}
+
+/// Returns the highest never-assigned entry of the first bin that has one. This avoids collisions with the
+/// slice's owner, which allocates from the low end.
+fn highest<'a, N: Number + 'a>(
+    mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
+    blocked: &dyn Fn(N) -> Option<(N, N)>,
+) -> Option<N> {
+    let free = |(first, last): (&N, &N)| {
+        let mut at = *last;
+        while let Some((begin, _)) = blocked(at) {
+            at = Some(begin).filter(|begin| begin > first)?.before();
+        }
+        Some(at)
+    };
+    bins.find_map(|(_, bin)| bin.fresh.iter().rev().find_map(free))
+}
+
+/// Returns the entry that was released longest ago, if its hold-down has ended.
+fn rested<'a, N: Number + 'a>(
+    bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
+    may: impl Fn(Rest) -> bool,
+    blocked: &dyn Fn(N) -> Option<(N, N)>,
+) -> Option<N> {
+    let free = |(_, number): &&(Rest, N)| blocked(*number).is_none();
+    bins.filter_map(|(_, bin)| bin.released.iter().find(free))
+        .filter(|(rest, _)| may(*rest))
+        .min()
+        .map(|(_, number)| *number)
+}

@@ -1,0 +1,145 @@
+//! Tracks the addresses and prefixes that are in hold-down after their release, as the session table does.
+//!
+//! For 30 s, the table gives a released network only to its last user, and only as exactly the same network. The pools
+//! skip networks in hold-down. For a statically assigned network, this module predicts the table's decision before the
+//! change is proposed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
+
+use super::free_list::Rest;
+
+/// Maximum expired entries to remove per release. Removing all entries of a mass disconnect at once would
+/// stall the table's thread.
+const EXPIRED_PER_RELEASE: usize = 16;
+
+/// The previous user of a released network, and its hold-down.
+#[derive(Clone, Debug)]
+pub(super) struct Last {
+    pub(super) user: String,
+    pub(super) rest: Rest,
+}
+
+/// The networks in hold-down. The map grows only while none of its entries has expired.
+#[derive(Debug)]
+pub(super) struct Resting<N> {
+    last: BTreeMap<N, Last>,
+    /// The entries ordered by the end of their hold-down.
+    order: BTreeSet<(Duration, N)>,
+    /// No hold-down ends before this time, because a node that is no longer a member may forward until then.
+    pub(super) not_before: Duration,
+}
+
+impl<N> Default for Resting<N> {
+    fn default() -> Self {
+        Self {
+            last: BTreeMap::new(),
+            order: BTreeSet::new(),
+            not_before: Duration::ZERO,
+        }
+    }
+}
+
+impl<N: Copy + Ord> Resting<N> {
+    /// Starts the hold-down of a network that the table has released.
+    pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: Rest) {
+        for _ in 0..EXPIRED_PER_RELEASE {
+            match self.order.first() {
+                Some(&(free_at, rested)) if free_at <= now => self.end(rested),
+                _ => break,
+            }
+        }
+        self.end(network);
+        let user = user.to_owned();
+        self.last.insert(network, Last { user, rest });
+        self.order.insert((rest.free_at, network));
+    }
+
+    /// Restores a hold-down from the table. The network was released at or before log index `index`, and
+    /// stays reserved for `user` for another `rests_ms`.
+    pub(super) fn restore(
+        &mut self,
+        now: Duration,
+        network: N,
+        user: &str,
+        rests_ms: u64,
+        index: u64,
+    ) -> Rest {
+        // Add a margin, because table time advances in steps.
+        let left = Duration::from_millis(if rests_ms > 0 {
+            rests_ms + TABLE_TIME_STEP_MS
+        } else {
+            0
+        });
+        let free_at = (now + left).max(self.not_before);
+        let rest = Rest { free_at, index };
+        // The table erases the names of users who left long ago. Skip such entries, so that the user is not
+        // refused a fixed address.
+        if rests_ms > 0 || (free_at > now && !user.is_empty()) {
+            self.begin(now, network, user, rest);
+        }
+        rest
+    }
+
+    /// Returns the last log index that all forwarding nodes have applied: `of_members`, or 0 while a former
+    /// member may still forward.
+    pub(super) fn horizon(&self, now: Duration, of_members: u64) -> u64 {
+        if now < self.not_before { 0 } else { of_members }
+    }
+
+    /// Ends the hold-down of a network, because it was reassigned or has expired.
+    pub(super) fn end(&mut self, network: N) {
+        if let Some(last) = self.last.remove(&network) {
+            self.order.remove(&(last.rest.free_at, network));
+        }
+    }
+
+    /// All entries, some of which may have expired.
+    pub(super) fn all(&self) -> &BTreeMap<N, Last> {
+        &self.last
+    }
+}
+
+impl Last {
+    pub(super) fn still_rests(&self, now: Duration) -> bool {
+        self.rest.free_at > now
+    }
+
+    /// Returns whether another user may get the network immediately as a fixed assignment. Every member that
+    /// still forwards must have applied the release. The previous user's exact name must also be known,
+    /// because the network is claimed under that name (`lns::inherited`).
+    pub(super) fn may_be_succeeded(&self, horizon: u64) -> bool {
+        !self.user.is_empty() && self.rest.index <= horizon
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_entries_of_a_mass_disconnect_expire_a_few_at_a_time() {
+        let (mut resting, period) = (Resting::default(), Duration::from_secs(30));
+        let mut release = |now, network| {
+            resting.begin(
+                now,
+                network,
+                "ada",
+                Rest {
+                    free_at: now + period,
+                    index: 0,
+                },
+            );
+            resting.all().len()
+        };
+        for network in 1..=2 * EXPIRED_PER_RELEASE {
+            assert_eq!(release(Duration::ZERO, network), network);
+        }
+        assert_eq!(
+            [901, 902, 903].map(|network| release(period, network)),
+            [EXPIRED_PER_RELEASE + 1, 2, 3]
+        );
+    }
+}

@@ -1,0 +1,204 @@
+//! Applies the address families and default pools of `[login]` and `[[lac]]` to an accepted subscriber's profile.
+
+use holdfast_config::{Config, DefaultPools, PoolConfig};
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile};
+use ipnet::IpNet;
+
+/// Why an accepted subscriber gets no address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoAddress {
+    /// No pool is assigned to the subscriber, and no IPv4 pool is a default pool.
+    #[error(
+        "no address or pool is assigned to this subscriber, and every [[pool]] has default = false; \
+         send Framed-IP-Address or Framed-Pool, or set [login] pool"
+    )]
+    NoDefaultPool,
+    /// The subscriber was assigned only address families that are disabled.
+    #[error("this subscriber has no address of a family that [login] ipv4 and ipv6 allow")]
+    NoFamily,
+}
+
+/// Sets the default pools where the profile names none, and removes disabled address families. `lac` is the
+/// name of the subscriber's `[[lac]]`.
+///
+/// # Errors
+/// The subscriber would have no address.
+pub fn complete(config: &Config, lac: &str, profile: &mut Profile) -> Result<(), NoAddress> {
+    let login = &config.login;
+    let lac = config.lac_named(lac);
+    let named = |kind: fn(&DefaultPools) -> &Option<String>| {
+        let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
+        of_lac.or_else(|| kind(&login.pools).clone())
+    };
+    // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
+    let by_radius = !profile.identity.server_group.is_empty();
+    let choice = |named, has| PrefixChoice {
+        config,
+        named,
+        has,
+        by_radius,
+    };
+    choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(&mut profile.link_prefix);
+    choice(named(|pools| &pools.delegated), |pool| {
+        !pool.ipv6.delegated.is_empty()
+    })
+    .apply(&mut profile.delegated_prefix);
+    if !login.ipv6 {
+        (profile.link_prefix, profile.delegated_prefix) = (None, None);
+        profile.routes.retain(|route| matches!(route.net, IpNet::V4(_)));
+    }
+    if !login.ipv4 {
+        (profile.ipv4, profile.network) = (None, None);
+        profile.routes.retain(|route| matches!(route.net, IpNet::V6(_)));
+    }
+    match &mut profile.ipv4 {
+        Some(Assignment::Pool(pool @ None)) => {
+            *pool = named(|pools| &pools.ipv4);
+            let is_reserved =
+                config.ipv4_pools().next().is_some() && !config.ipv4_pools().any(|pool| pool.default);
+            if pool.is_none() && is_reserved {
+                return Err(NoAddress::NoDefaultPool);
+            }
+        }
+        None if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() => {
+            return Err(NoAddress::NoFamily);
+        }
+        Some(_) | None => {}
+    }
+    Ok(())
+}
+
+/// Chooses the pool for one kind of IPv6 prefix.
+struct PrefixChoice<'c> {
+    config: &'c Config,
+    /// The default pool that `[[lac]]` or `[login]` names.
+    named: Option<String>,
+    /// Whether a pool has prefixes of this kind.
+    has: fn(&PoolConfig) -> bool,
+    by_radius: bool,
+}
+
+impl PrefixChoice<'_> {
+    fn apply(self, wish: &mut Option<PrefixAssignment>) {
+        let Self {
+            config,
+            named,
+            has,
+            by_radius,
+        } = self;
+        let pool = match &*wish {
+            None if by_radius => named,
+            Some(PrefixAssignment::Pool(None)) => {
+                let first = || config.pools.iter().find(|pool| pool.default && has(pool));
+                named.or_else(|| first().map(|pool| pool.name.clone()))
+            }
+            // A [[user]] has one `pool` key for both families, and that pool may be IPv4 only.
+            Some(PrefixAssignment::Pool(Some(own)))
+                if !by_radius && named.is_some() && !config.pool(own).is_some_and(has) =>
+            {
+                named
+            }
+            _ => return,
+        };
+        *wish = pool.map(|name| PrefixAssignment::Pool(Some(name)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use holdfast_lns::subscriber_profile::Route;
+
+    use super::*;
+
+    const POOLS: &str = r#"
+        [[pool]]
+        name = "unpaid"
+        default = false
+        prefixes = ["10.1.0.0/24"]
+        link_prefixes = ["2001:db8:100::/48"]
+        [[pool]]
+        name = "homes"
+        default = false
+        prefixes = ["10.2.0.0/24"]
+        [[lac]]
+        name = "north"
+        host_name = "north"
+        pool = "unpaid"
+        [[lac]]
+        name = "any"
+        host_name = "*"
+    "#;
+
+    fn completed(login: &str, lac: &str, mut profile: Profile) -> Result<Profile, NoAddress> {
+        let text = format!("{POOLS}\n[login]\n{login}");
+        let config = Config::parse(Path::new("h.toml"), &text, []).expect("valid");
+        complete(&config, lac, &mut profile).map(|()| profile)
+    }
+
+    fn pool(name: &str) -> Option<Assignment> {
+        Some(Assignment::Pool(Some(name.to_owned())))
+    }
+
+    fn by_radius(ipv4: Option<Assignment>) -> Profile {
+        let mut profile = Profile {
+            ipv4,
+            ..Profile::default()
+        };
+        profile.identity.server_group = "default".into();
+        profile
+    }
+
+    #[test]
+    fn a_reserved_pool_serves_only_subscribers_who_are_assigned_to_it() {
+        let ipv4 = |login, lac, wish| completed(login, lac, by_radius(wish)).map(|profile| profile.ipv4);
+        let any = || Some(Assignment::Pool(None));
+        assert_eq!(ipv4("", "any", any()), Err(NoAddress::NoDefaultPool));
+        assert_eq!(ipv4("", "any", pool("unpaid")), Ok(pool("unpaid")));
+        assert_eq!(ipv4("pool = \"homes\"", "any", any()), Ok(pool("homes")));
+        assert_eq!(ipv4("pool = \"homes\"", "north", any()), Ok(pool("unpaid")));
+        assert_eq!(ipv4("", "north", pool("homes")), Ok(pool("homes")));
+    }
+
+    #[test]
+    fn ipv6_comes_from_the_named_default_pool() {
+        let link = |login, profile| completed(login, "any", profile).expect("an address").link_prefix;
+        let local = |link_prefix| Profile {
+            ipv4: pool("homes"),
+            link_prefix,
+            ..Profile::default()
+        };
+        let of = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
+        let named = "link_pool = \"unpaid\"";
+        assert_eq!(link("", by_radius(pool("homes"))), None);
+        assert_eq!(link("", local(Some(PrefixAssignment::Pool(None)))), None);
+        assert_eq!(link(named, by_radius(pool("homes"))), of("unpaid"));
+        assert_eq!(link(named, local(of("homes"))), of("unpaid"));
+        assert_eq!(link(named, local(None)), None, "the user has ipv6 = false");
+    }
+
+    #[test]
+    fn a_family_that_is_switched_off_is_removed() {
+        let route = |net: &str| Route {
+            net: net.parse().expect("a prefix"),
+            metric: 1,
+        };
+        let both = || Profile {
+            link_prefix: Some(PrefixAssignment::Fixed(
+                "2001:db8::/64".parse().expect("a prefix"),
+            )),
+            routes: vec![route("192.0.2.0/28"), route("2001:db8:1::/48")],
+            ..by_radius(pool("homes"))
+        };
+        let four = completed("ipv6 = false", "any", both()).expect("IPv4");
+        assert_eq!(
+            (four.link_prefix, four.routes),
+            (None, vec![route("192.0.2.0/28")])
+        );
+        let six = completed("ipv4 = false", "any", both()).expect("IPv6");
+        assert_eq!((six.ipv4, six.routes), (None, vec![route("2001:db8:1::/48")]));
+        let none = completed("ipv4 = false", "any", by_radius(pool("homes")));
+        assert_eq!(none, Err(NoAddress::NoFamily));
+    }
+}

@@ -1,0 +1,162 @@
+//! Finds the prefixes that overlap a wanted prefix.
+//!
+//! A RADIUS server may assign a prefix of any length, inside or outside the pools, and the session table does not allow
+//! the prefixes of two sessions to overlap.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use ipnet::Ipv6Net;
+
+use super::super::address_conflict::{Claim, Displaced};
+use super::super::hold_down::Last;
+use super::{Holder, PrefixError, Prefixes};
+
+/// After this many rejections by the table, a session continues without its fixed prefix. One retry is needed
+/// because the first rejection may concern another address in the row, or a login at another node that this
+/// node has since applied.
+const REFUSALS_MAX: usize = 2;
+
+impl Prefixes {
+    /// Returns the conflict that prevents a login from getting its fixed prefix, if there is one.
+    ///
+    /// Only a session with exactly this prefix can be replaced. Overlapping prefixes of different lengths are
+    /// an error in the customer database, and one mistyped /32 must not disconnect every subscriber inside
+    /// it.
+    pub(super) fn obstacle(
+        &self,
+        now: Duration,
+        prefix: Ipv6Net,
+        claim: Claim<'_>,
+        displaced: Option<Displaced>,
+    ) -> Option<PrefixError> {
+        let refused = self.refused.get(&claim.session).into_iter().flatten();
+        if refused.filter(|refused| **refused == prefix).count() >= REFUSALS_MAX {
+            return Some(PrefixError::Refused(prefix));
+        }
+        let is_replaced = |holder: &Holder| match displaced {
+            Some(displaced) => displaced.session == holder.session,
+            None => claim.may_replace(&self.users, &holder.user),
+        };
+        let in_the_way = |(net, holder): &(&Ipv6Net, &Holder)| {
+            // Even the session's own prefix blocks a prefix of another length once it is in the table,
+            // because releasing it starts a hold-down.
+            let yields = match holder.session == claim.session {
+                true => **net == prefix || holder.reserved.is_some(),
+                false => **net == prefix && is_replaced(holder),
+            };
+            !yields && !self.is_within_another_of_its_own(**net, holder)
+        };
+        if let Some((_, holder)) = overlapping(&self.held, prefix).find(in_the_way) {
+            let user = holder.user.to_string();
+            return Some(PrefixError::Taken { prefix, user });
+        }
+        let rests = |(net, last): &(&Ipv6Net, &Last)| {
+            let passes_on = self.users.matches(&last.user, claim.user)
+                || last.may_be_succeeded(self.resting.horizon(now, claim.horizon));
+            last.still_rests(now) && !(**net == prefix && passes_on)
+        };
+        let (_, last) = overlapping(self.resting.all(), prefix).find(rests)?;
+        let user = last.user.clone();
+        Some(PrefixError::Resting { prefix, user })
+    }
+
+    /// Returns the name under which the table still holds down a prefix that is reserved for `user`, if it is
+    /// a different name.
+    pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
+        let last = self.resting.all().get(&prefix)?;
+        (last.still_rests(now) && last.user != user).then_some(last.user.as_str())
+    }
+
+    /// Returns an assigned or held-down network of a different length that overlaps `prefix`, and so prevents
+    /// its allocation.
+    pub(super) fn blocks(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
+        let other = |net: &Ipv6Net| net.prefix_len() != prefix.prefix_len();
+        let held = overlapping(&self.held, prefix).map(|(net, _)| *net);
+        let resting = overlapping(self.resting.all(), prefix).filter(|(_, last)| last.still_rests(now));
+        held.chain(resting.map(|(net, _)| *net)).find(other)
+    }
+
+    /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the
+    /// larger one.
+    fn is_within_another_of_its_own(&self, net: Ipv6Net, holder: &Holder) -> bool {
+        let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
+        pair.into_iter()
+            .flatten()
+            .any(|other| other != net && other.contains(&net))
+    }
+}
+
+/// Returns the entries that overlap `net`: its supernets, the network itself and its subnets.
+fn overlapping<V>(map: &BTreeMap<Ipv6Net, V>, net: Ipv6Net) -> impl Iterator<Item = (&Ipv6Net, &V)> {
+    let (mut around, mut end) = (Vec::new(), Bound::Excluded(net.trunc()));
+    // The wider networks sort before `net`. A lookup for each length would cost more than the rest of a login.
+    while let Some((before, value)) = map.range((Bound::Unbounded, end)).next_back() {
+        end = if before.contains(&net) {
+            around.push((before, value));
+            Bound::Excluded(*before)
+        } else {
+            // Skip ahead to the common prefix: any earlier network that contains `net` also contains
+            // `before`.
+            let common = (before.addr().to_bits() ^ net.addr().to_bits()).leading_zeros();
+            Bound::Included(Ipv6Net::new_assert(net.addr(), common as u8).trunc())
+        };
+    }
+    let last = Ipv6Net::from(net.broadcast());
+    around.into_iter().rev().chain(map.range(net.trunc()..=last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn net(text: &str) -> Ipv6Net {
+        text.parse().expect("a prefix")
+    }
+
+    #[test]
+    fn what_has_addresses_in_common() {
+        let all = [
+            "2001:db8::/32",
+            "2001:db8:5::/48",
+            "2001:db8:5::/56",
+            "2001:db8:5::/64",
+            "2001:db8:5:ff::/64",
+            "2001:db8:5:100::/56",
+            "2001:db8:6::/48",
+        ];
+        let map: BTreeMap<Ipv6Net, ()> = all.iter().map(|text| (net(text), ())).collect();
+        let found = |text: &str| {
+            overlapping(&map, net(text))
+                .map(|(net, ())| net.to_string())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(found("2001:db8:5::/56"), all[..5]);
+        assert_eq!(found("2001:db8:5:1::/64"), all[..3]);
+        assert_eq!(found("2001:db8:7::/48"), all[..1]);
+        assert_eq!(found("2001:db9::/32"), [""; 0]);
+    }
+
+    #[test]
+    fn the_search_finds_what_a_comparison_with_every_network_finds() {
+        let block: Ipv6Net = "2001:db8::/50".parse().expect("a prefix");
+        let all: Vec<_> = (50..=56)
+            .flat_map(|length| block.subnets(length).expect("a length"))
+            .collect();
+        for step in 1..20 {
+            let map: BTreeMap<_, _> = all
+                .iter()
+                .skip(step / 4)
+                .step_by(step)
+                .map(|net| (*net, ()))
+                .collect();
+            for net in &all {
+                let expected = map
+                    .iter()
+                    .filter(|(other, _)| other.contains(net) || net.contains(*other));
+                assert!(overlapping(&map, *net).eq(expected), "{net} with step {step}");
+            }
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! RADIUS (RFC 2865, 2866, 5176): the packet codec, the interpretation of attributes, and the client. This
+//! module does no I/O; the caller provides sockets, clocks and random numbers.
+//!
+//! `packet` and `attributes` parse and build packets, `authenticator` signs and verifies them, `client`
+//! handles retransmission and server failover, and `request` builds an Access-Request. `items` splits a
+//! reply, `reply` and `service` apply the attribute table to it, and `attribute_results` records the outcome
+//! of each attribute.
+
+pub mod access_line;
+pub mod attribute_results;
+pub mod attributes;
+pub mod authenticator;
+mod cisco_acl;
+pub mod client;
+pub mod dry_run;
+pub mod error;
+pub mod items;
+pub mod packet;
+mod rate_formats;
+pub mod reply;
+pub mod request;
+pub mod service;
+mod tunnel_attributes;
+pub(crate) mod unsupported;
+
+pub use attributes::{Attribute, Builder};
+pub use authenticator::{verify_reply, verify_request};
+pub use dictionary::Code;
+pub use error::{Malformed, TooLong, Unverified, WrongValue};
+pub use holdfast_config::radius_attributes::dictionary;
+pub use packet::Packet;

@@ -1,0 +1,465 @@
+//! The RADIUS client, without I/O: identifiers, retransmission, server failover and dead server detection
+//! (RFC 2865 §2.5, RFC 5080 §2.2, RFC 5997).
+//!
+//! A request goes to the best server of its server groups, is retransmitted unchanged at growing intervals,
+//! and then goes to the next server. All identifiers that it has used stay reserved until the first valid
+//! reply completes it (S-152). After the last server, the request starts another round, until its overall
+//! timeout expires. The client prefers alive servers, by group and priority and then round-robin; next
+//! suspect servers; and last the server that has been dead longest.
+//!
+//! ```text
+//!   ask ------> Exchange --Send--> socket .......> server
+//!                 ^  |  `--timer--> retransmit, or try the next server
+//!      Answered <-'  `--> Unanswered
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use super::request::{Content, NasIdentity};
+use super::{TooLong, Unverified, authenticator};
+
+mod congestion_window;
+mod discarded_reply;
+mod endpoint;
+mod exchange;
+mod fair_queue;
+mod health;
+mod identifiers;
+mod queueing;
+pub mod reachability;
+mod settings;
+mod status_server;
+mod tls_watchdog;
+
+pub use discarded_reply::Discarded;
+pub use endpoint::{Counts, EndpointId};
+pub use health::Health;
+pub use identifiers::SOCKETS_MAX;
+pub use settings::{EndpointSettings, Purpose, Settings};
+
+use endpoint::{Endpoint, Use};
+use exchange::Exchange;
+use health::Event;
+
+/// Maximum pending requests. Further requests fail immediately.
+pub const EXCHANGES_MAX: usize = 65_536;
+/// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
+const LONGEST_WAIT: Duration = Duration::from_secs(16);
+
+/// A source of 16 unpredictable bytes per call.
+pub type Random<'a> = &'a mut dyn FnMut() -> [u8; 16];
+
+/// A request for the RADIUS client to send.
+#[derive(Clone, Debug)]
+pub struct Ask {
+    /// Identifies the request in its outcome. An identical request with the same token joins the pending one,
+    /// and a different request replaces it.
+    pub token: u64,
+    /// Server groups in order of preference.
+    pub groups: Vec<Arc<str>>,
+    /// Authentication or accounting.
+    pub purpose: Purpose,
+    /// The packet's attributes.
+    pub content: Content,
+    /// Overall timeout, across all servers and retransmissions.
+    pub patience: Duration,
+    /// The request is cancelled when the caller drops the last strong reference. With `None`, it is never
+    /// cancelled.
+    pub wanted: Option<Weak<()>>,
+    /// The LAC that the call came from. When a server is busy, queued requests are served round-robin by LAC.
+    pub lac: Option<IpAddr>,
+}
+
+impl Ask {
+    pub(super) fn is_wanted(&self) -> bool {
+        let wanted = self.wanted.as_ref();
+        wanted.is_none_or(|wanted| wanted.strong_count() > 0)
+    }
+}
+
+/// Why the client did not accept a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AskError {
+    /// [`EXCHANGES_MAX`] requests are already pending.
+    #[error("{EXCHANGES_MAX} RADIUS requests are already in progress")]
+    TooMany,
+    /// The server groups have no server for this purpose.
+    #[error("no RADIUS server is configured for this request")]
+    NoServer,
+    /// The attributes do not fit into a packet.
+    #[error(transparent)]
+    TooLong(#[from] TooLong),
+}
+
+/// An action or event that the caller must handle, in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Send a packet to a server.
+    Send {
+        /// The destination server.
+        endpoint: EndpointId,
+        /// Number of the local socket for this server, starting at 0. The caller opens it for the first
+        /// packet.
+        socket: u16,
+        /// The packet.
+        octets: Arc<[u8]>,
+    },
+    /// A request has received a verified reply.
+    Answered {
+        /// The request's token.
+        token: u64,
+        /// The group of the server that replied.
+        group: String,
+        /// The address of the server that replied.
+        server: String,
+        /// The packet.
+        reply: Vec<u8>,
+    },
+    /// No valid reply came in time.
+    Unanswered {
+        /// The request's token.
+        token: u64,
+        /// The last reply that failed verification, or `None` if there was no reply at all.
+        discarded: Option<Discarded>,
+    },
+    /// A request was dropped because its caller no longer waits for the reply.
+    Unwanted {
+        /// The request's token.
+        token: u64,
+    },
+    /// A server's health has changed.
+    Changed {
+        /// The server's group.
+        group: String,
+        /// The server's address.
+        server: String,
+        /// Authentication or accounting.
+        purpose: Purpose,
+        /// The previous state.
+        from: Health,
+        /// The new state.
+        to: Health,
+        /// Set if the server's last reply failed verification, which shows that the server is reachable
+        /// despite its state.
+        discarded: Option<Discarded>,
+    },
+    /// A reply was dropped.
+    Dropped {
+        /// The server that the reply appears to come from.
+        server: String,
+        /// The check that failed.
+        why: Unverified,
+    },
+    /// A request was queued because its server has the maximum number of requests in flight.
+    NoRoom,
+    /// Close an unresponsive TLS connection. The next packet opens a new one.
+    Redial {
+        /// The connection's server.
+        endpoint: EndpointId,
+        /// The connection's socket number.
+        socket: u16,
+    },
+    /// Close the sockets of a server that was removed from the configuration.
+    Close(EndpointId),
+}
+
+/// The status of one server, as reported to the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerState {
+    /// Name of the server group.
+    pub group: String,
+    /// The server's address and port.
+    pub address: String,
+    /// Authentication or accounting.
+    pub purpose: Purpose,
+    /// Whether the server is responding.
+    pub health: Health,
+    /// Number of requests and probes in flight.
+    pub outstanding: usize,
+    /// Packet counters.
+    pub counts: Counts,
+}
+
+/// The RADIUS client's state machine, with all servers and pending requests.
+#[derive(Debug, Default)]
+pub struct Client {
+    nas: NasIdentity,
+    endpoints: BTreeMap<EndpointId, Endpoint>,
+    next_endpoint: u32,
+    measurements: BTreeMap<reachability::Service, reachability::Measurement>,
+    exchanges: BTreeMap<u64, Exchange>,
+    timers: BTreeSet<(Duration, Timer)>,
+    outputs: VecDeque<Output>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// The server has capacity again, so send its queued requests.
+    Room(EndpointId),
+    /// The server's health has changed, so redistribute its queued requests.
+    Health(EndpointId),
+    Exchange(u64),
+    Probe(EndpointId),
+    Watch(EndpointId),
+}
+
+impl Client {
+    /// Applies new server settings. An unchanged server keeps its state. Requests pending at a removed server
+    /// move to other servers.
+    pub fn configure(&mut self, now: Duration, settings: Settings) {
+        self.nas = settings.nas;
+        let mut old: Vec<EndpointId> = self.endpoints.keys().copied().collect();
+        for wanted in settings.endpoints {
+            let known = old.iter().position(|id| self.endpoints[id].settings == wanted);
+            match known {
+                Some(at) => drop(old.swap_remove(at)),
+                None => {
+                    let id = EndpointId(self.next_endpoint);
+                    self.next_endpoint += 1;
+                    self.endpoints.insert(id, Endpoint::new(wanted));
+                }
+            }
+        }
+        for gone in old {
+            self.remove(now, gone);
+        }
+        self.configure_measurements();
+    }
+
+    fn remove(&mut self, now: Duration, gone: EndpointId) {
+        let endpoint = self.endpoints.remove(&gone);
+        let of_gone = [Timer::Probe, Timer::Watch, Timer::Room, Timer::Health].map(|timer| timer(gone));
+        self.timers.retain(|(_, timer)| !of_gone.contains(timer));
+        for token in endpoint
+            .into_iter()
+            .flat_map(|endpoint| endpoint.waiting.into_tokens())
+        {
+            let exchange = self.exchanges.get_mut(&token);
+            if let Some(exchange) = exchange.filter(|exchange| exchange.waits_at == Some(gone)) {
+                exchange.waits_at = None;
+                self.set_exchange_timer(token, now);
+            }
+        }
+        let tokens: Vec<u64> = self.exchanges.keys().copied().collect();
+        for token in tokens {
+            let Some(exchange) = self.exchanges.get_mut(&token) else {
+                continue;
+            };
+            let asked_there = exchange.active().is_some_and(|attempt| attempt.endpoint == gone);
+            exchange.attempts.retain(|attempt| attempt.endpoint != gone);
+            if asked_there && exchange.waits_at.is_none() {
+                self.set_exchange_timer(token, now);
+            }
+        }
+        self.outputs.push_back(Output::Close(gone));
+    }
+
+    /// Submits a request. The result is reported as [`Output::Answered`] or [`Output::Unanswered`].
+    pub fn ask(&mut self, now: Duration, random: Random<'_>, ask: Ask) -> Result<(), AskError> {
+        if let Some(known) = self.exchanges.get_mut(&ask.token) {
+            if known.ask.purpose == ask.purpose && known.ask.content.is_same(&ask.content) {
+                known.ask.wanted = ask.wanted;
+                return Ok(());
+            }
+            self.forget(ask.token);
+        }
+        if self.exchanges.len() >= EXCHANGES_MAX {
+            return Err(AskError::TooMany);
+        }
+        let serves = |endpoint: &Endpoint| exchange::serves(&ask, endpoint);
+        if !self.endpoints.values().any(serves) {
+            return Err(AskError::NoServer);
+        }
+        // Check the size with a dummy secret, because the size does not depend on the server.
+        ask.content.encode(0, b"any", [0; 16])?;
+        let token = ask.token;
+        self.exchanges.insert(token, Exchange::new(now, ask));
+        self.next_attempt(now, random, token);
+        Ok(())
+    }
+
+    /// Cancels a request and frees its identifiers.
+    pub fn forget(&mut self, token: u64) {
+        self.make_room(token);
+        let Some(exchange) = self.exchanges.remove(&token) else {
+            return;
+        };
+        self.timers.remove(&(exchange.timer, Timer::Exchange(token)));
+        for attempt in exchange.attempts.into_iter().filter(|attempt| !attempt.is_lost) {
+            if let Some(endpoint) = self.endpoints.get_mut(&attempt.endpoint) {
+                endpoint.release(attempt.slot);
+                self.plan_waiting(attempt.endpoint, Timer::Room);
+            }
+        }
+    }
+
+    /// Handles a packet received on one of a server's sockets.
+    pub fn handle_reply(&mut self, now: Duration, id: EndpointId, socket: u16, octets: &[u8]) {
+        let Some(endpoint) = self.endpoints.get_mut(&id) else {
+            return;
+        };
+        let (slot, open, packet) = match endpoint.verify(now, socket, octets) {
+            Ok(Some(verified)) => verified,
+            Ok(None) => return,
+            Err(why) => {
+                let server = endpoint.settings.address;
+                endpoint.discarded = Some(Discarded { server, why });
+                let exchange = endpoint.token_of(socket, octets);
+                if let Some(exchange) = exchange.and_then(|token| self.exchanges.get_mut(&token)) {
+                    exchange.discarded = endpoint.discarded;
+                }
+                let server = server.to_string();
+                return self.outputs.push_back(Output::Dropped { server, why });
+            }
+        };
+        let (group, server) = (
+            endpoint.settings.group.clone(),
+            endpoint.settings.address.to_string(),
+        );
+        match open.by {
+            Use::StatusCheck | Use::LoginCheck => {
+                endpoint.release(slot);
+                endpoint.checks.retain(|check| *check != slot);
+                return self.on_check_reply(now, id, open.by);
+            }
+            Use::Probe => {
+                endpoint.release(slot);
+                endpoint.probe.take_if(|probe| *probe == slot);
+                endpoint.ping.take_if(|ping| *ping == slot);
+            }
+            Use::Exchange(token) => {
+                let secret = endpoint.settings.secret.expose();
+                let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
+                self.forget(token);
+                if let Some(measurement) = self.measurement(id) {
+                    measurement.on_reply(now);
+                }
+                self.outputs.push_back(Output::Answered {
+                    token,
+                    group,
+                    server,
+                    reply,
+                });
+            }
+        }
+        self.note(now, id, Event::Answered);
+    }
+
+    /// Handles a TLS connection that broke or could not be established. Its pending requests fail over.
+    pub fn handle_disconnected(&mut self, now: Duration, id: EndpointId, socket: u16) {
+        let Some(endpoint) = self.endpoints.get(&id) else {
+            return;
+        };
+        let lost: Vec<u64> = endpoint
+            .open
+            .iter()
+            .filter_map(|(slot, open)| match open.by {
+                Use::Exchange(token) if slot.socket == socket => Some(token),
+                _ => None,
+            })
+            .collect();
+        self.unwatch(id);
+        for token in lost {
+            self.lose(now, token, id, socket);
+        }
+    }
+
+    /// Marks a request's attempts on this connection as lost, and frees their identifiers.
+    fn lose(&mut self, now: Duration, token: u64, id: EndpointId, socket: u16) {
+        let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
+        else {
+            return;
+        };
+        let lost = |attempt: &&mut exchange::Attempt| attempt.endpoint == id && attempt.slot.socket == socket;
+        for attempt in exchange
+            .attempts
+            .iter_mut()
+            .filter(lost)
+            .filter(|attempt| !attempt.is_lost)
+        {
+            attempt.is_lost = true;
+            endpoint.release(attempt.slot);
+        }
+        let active_is_lost = exchange.active().is_some_and(|attempt| attempt.is_lost);
+        if active_is_lost && exchange.waits_at.is_none() {
+            self.set_exchange_timer(token, now);
+        }
+    }
+
+    /// Runs all timers that have expired by `now`.
+    pub fn handle_timeout(&mut self, now: Duration, random: Random<'_>) {
+        while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
+            self.timers.remove(&(at, timer));
+            match timer {
+                Timer::Room(endpoint) => self.on_room(now, random, endpoint, false),
+                Timer::Health(endpoint) => self.on_room(now, random, endpoint, true),
+                Timer::Exchange(token) => self.on_exchange_timer(now, random, token),
+                Timer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
+                Timer::Watch(endpoint) => self.on_watch_timer(now, random, endpoint),
+            }
+        }
+    }
+
+    /// Returns when [`Self::handle_timeout`] must be called next.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Returns the next action or event for the caller.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns why the last reply to a pending request failed verification.
+    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+        self.exchanges.get(&token)?.discarded
+    }
+
+    /// Returns the number of pending requests.
+    pub fn under_way(&self) -> usize {
+        self.exchanges.len()
+    }
+
+    /// Returns the settings of an endpoint, or `None` if it has been removed.
+    pub fn endpoint(&self, id: EndpointId) -> Option<&EndpointSettings> {
+        self.endpoints.get(&id).map(|endpoint| &endpoint.settings)
+    }
+
+    /// Returns the status of all servers.
+    pub fn servers(&self) -> Vec<ServerState> {
+        let state = |endpoint: &Endpoint| ServerState {
+            group: endpoint.settings.group.clone(),
+            address: endpoint.settings.address.to_string(),
+            purpose: endpoint.settings.purpose,
+            health: endpoint.health,
+            outstanding: endpoint.open.len(),
+            counts: endpoint.counts,
+        };
+        self.endpoints.values().map(state).collect()
+    }
+
+    fn note(&mut self, now: Duration, id: EndpointId, event: Event) {
+        let Some(endpoint) = self.endpoints.get_mut(&id) else {
+            return;
+        };
+        let Some(from) = endpoint.note(event, now) else {
+            return;
+        };
+        self.outputs.push_back(Output::Changed {
+            group: endpoint.settings.group.clone(),
+            server: endpoint.settings.address.to_string(),
+            purpose: endpoint.settings.purpose,
+            from,
+            to: endpoint.health,
+            discarded: endpoint.discarded,
+        });
+        self.plan_probe(now, id);
+        self.plan_waiting(id, Timer::Health);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Congestion control: limits the number of requests in flight to one RADIUS server.
+//!
+//! After an outage, tens of thousands of subscribers connect at once, while a server with a database answers a few
+//! hundred requests per second. If the server got all requests at once, it would answer most of them too late and
+//! appear dead meanwhile. The window therefore admits only as many requests as the server answers well within the
+//! retransmission timeout. The others wait in the client.
+
+use std::time::Duration;
+
+use super::identifiers::SOCKETS_MAX;
+
+/// Window size for a server whose speed is not known yet.
+pub const AT_FIRST: usize = 256;
+/// A reply is fast if it takes less than the retransmission timeout divided by this value.
+const QUICK: u32 = 8;
+/// The total number of identifiers on all sockets.
+const MOST: usize = SOCKETS_MAX as usize * 256;
+
+/// The congestion window of one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    size: usize,
+    /// Requests in flight at the server, excluding those that have since failed over.
+    used: usize,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            size: AT_FIRST,
+            used: 0,
+        }
+    }
+}
+
+impl Window {
+    /// Returns whether another request may be sent.
+    pub fn has_room(&self) -> bool {
+        self.used < self.size
+    }
+
+    /// Records that a request was sent.
+    pub fn take(&mut self) {
+        self.used += 1;
+    }
+
+    /// Records that a request has completed or failed over.
+    pub fn give_back(&mut self) {
+        self.used = self.used.saturating_sub(1);
+    }
+
+    /// Grows the window if it is full and the reply was fast. `wait` is the reply's latency, and `timeout` is
+    /// the retransmission timeout.
+    pub fn on_answer(&mut self, wait: Duration, timeout: Duration) {
+        if !self.has_room() && wait < timeout / QUICK {
+            self.size = (self.size + 1).min(MOST);
+        }
+    }
+
+    /// Resets the window after a timeout.
+    pub fn on_silence(&mut self) {
+        self.size = AT_FIRST;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_grows_for_a_quick_server_that_is_given_all_it_may_have() {
+        let (quick, slow, timeout) = (
+            Duration::from_millis(5),
+            Duration::from_secs(1),
+            Duration::from_secs(2),
+        );
+        let mut window = Window::default();
+        window.on_answer(quick, timeout);
+        assert_eq!(window.size, AT_FIRST, "it is not full");
+        (0..AT_FIRST).for_each(|_| window.take());
+        assert!(!window.has_room());
+        window.on_answer(slow, timeout);
+        assert!(!window.has_room(), "it has enough to do");
+        window.on_answer(quick, timeout);
+        assert!(window.has_room());
+        for _ in 0..2 * MOST {
+            window.take();
+            window.on_answer(quick, timeout);
+        }
+        assert_eq!(window.size, MOST);
+        window.on_silence();
+        assert_eq!(window.size, AT_FIRST);
+    }
+}

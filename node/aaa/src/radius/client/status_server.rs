@@ -1,0 +1,86 @@
+//! Probes unresponsive servers with Status-Server (RFC 5997), if they are configured for it. Each probe has a new
+//! identifier and authenticator, and is never retransmitted.
+
+use std::time::Duration;
+
+use super::endpoint::{EndpointId, Open, Use};
+use super::health::Health;
+use super::identifiers::Slot;
+use super::{Client, Output, Random, Timer};
+use crate::radius::request::Content;
+
+impl Client {
+    /// Starts or stops probing a server after its health has changed.
+    pub(super) fn plan_probe(&mut self, now: Duration, id: EndpointId) {
+        let Some(endpoint) = self.endpoints.get_mut(&id) else {
+            return;
+        };
+        let Some(interval) = endpoint.settings.status_interval else {
+            return;
+        };
+        match (endpoint.health, endpoint.probe_at) {
+            (Health::Alive, Some(at)) => {
+                endpoint.probe_at = None;
+                if let Some(slot) = endpoint.probe.take() {
+                    endpoint.release(slot);
+                }
+                self.timers.remove(&(at, Timer::Probe(id)));
+            }
+            (Health::Alive, None) | (_, Some(_)) => {}
+            (Health::Suspect | Health::Dead { .. } | Health::Trial { .. }, None) => {
+                // Delay the first probe, because the request that timed out has just been retransmitted.
+                let at = now + interval.min(FIRST_PROBE);
+                endpoint.probe_at = Some(at);
+                self.timers.insert((at, Timer::Probe(id)));
+            }
+        }
+    }
+
+    pub(super) fn on_probe_timer(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
+        let Some(endpoint) = self.endpoints.get_mut(&id) else {
+            return;
+        };
+        let Some(interval) = endpoint.settings.status_interval else {
+            return;
+        };
+        if let Some(earlier) = endpoint.probe.take() {
+            endpoint.release(earlier);
+        }
+        let at = now + interval;
+        endpoint.probe_at = Some(at);
+        self.timers.insert((at, Timer::Probe(id)));
+        let slot = self.send_status(now, random, id);
+        if let Some(endpoint) = self.endpoints.get_mut(&id) {
+            endpoint.probe = slot;
+        }
+    }
+
+    /// Sends a Status-Server. `None` if there is no identifier left for it.
+    pub(super) fn send_status(&mut self, now: Duration, random: Random<'_>, id: EndpointId) -> Option<Slot> {
+        let endpoint = self.endpoints.get_mut(&id)?;
+        let slot = endpoint.take_slot()?;
+        let probe = Content::status(&self.nas);
+        let Ok((octets, authenticator)) = probe.encode(slot.id, endpoint.settings.secret.expose(), random())
+        else {
+            endpoint.give_back(slot);
+            return None;
+        };
+        let by = Use::Probe;
+        let open = Open {
+            by,
+            authenticator,
+            sent_at: now,
+        };
+        endpoint.open.insert(slot, open);
+        endpoint.counts.probes += 1;
+        self.outputs.push_back(Output::Send {
+            endpoint: id,
+            socket: slot.socket,
+            octets: octets.into(),
+        });
+        Some(slot)
+    }
+}
+
+/// Delay between a server becoming suspect or dead and the first probe.
+const FIRST_PROBE: Duration = Duration::from_secs(1);

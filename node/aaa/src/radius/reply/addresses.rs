@@ -1,0 +1,226 @@
+//! Parses the addresses, prefixes, routes and DNS servers in an Access-Accept.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use holdfast_config::LINK_LENGTH;
+use holdfast_config::radius_attributes::Network as Kind;
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Route};
+use ipnet::{Ipv4Net, Ipv6Net};
+
+use super::routes::{OTHER_VRF, route4, route6};
+use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::items::Item;
+use crate::radius::{Attribute, WrongValue};
+
+/// Maximum routes per subscriber. Further routes are reported as invalid.
+pub const ROUTES_MAX: usize = 64;
+/// The Framed-IP-Address value that lets the NAS select the address (RFC 2865 §5.8).
+pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
+/// The Framed-IP-Address value that lets the user select the address. Holdfast assigns a pool address in this
+/// case too.
+pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
+/// The Framed-IP-Address value for an IPv6-only session. It has no effect if the reply names a pool.
+pub const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+
+const NOT_A_HOST: &str = "must be a valid host address";
+const MISFIT: &str =
+    "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
+
+/// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
+/// results.
+#[derive(Debug, Default)]
+pub struct Network {
+    address: Option<(Ipv4Addr, usize)>,
+    netmask: Option<(Ipv4Addr, usize)>,
+    address6: Option<(Ipv6Addr, usize)>,
+    stateful_pool: Option<String>,
+    pool: Option<String>,
+    mtu: u16,
+}
+
+impl Network {
+    /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
+    pub fn read_alone(item: &Item<'_>, kind: Kind) -> Option<Profile> {
+        let (mut network, mut profile) = (Self::default(), Profile::default());
+        let outcome = network.take(0, &item.value, kind, &mut profile);
+        let mut findings = [Finding {
+            item: item.clone(),
+            outcome,
+        }];
+        network.finish(&mut profile, &mut findings);
+        matches!(findings[0].outcome, Outcome::Applied | Outcome::Ignored(_)).then_some(profile)
+    }
+
+    /// Applies one attribute. `place` is its index in the results.
+    pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
+        self.try_take(place, a, kind, profile)
+            .unwrap_or_else(|wrong| match kind {
+                // The named pool may be a walled garden, so falling back to the default pool could lift a
+                // restriction.
+                Kind::Pool { .. } => Outcome::rejected(wrong),
+                _ if wrong.expected == OTHER_VRF => Outcome::rejected(wrong),
+                _ => Outcome::invalid(wrong),
+            })
+    }
+
+    fn try_take(
+        &mut self,
+        place: usize,
+        a: &Attribute<'_>,
+        kind: Kind,
+        profile: &mut Profile,
+    ) -> Result<Outcome, WrongValue> {
+        let pool = || a.text().map(|name| PrefixAssignment::Pool(Some(name.to_owned())));
+        match kind {
+            Kind::Address => self.address = Some((subscriber_address(a)?, place)),
+            Kind::Netmask => self.netmask = Some((a.ipv4()?, place)),
+            Kind::Pool { is_standard: true } => self.pool = Some(a.text()?.to_owned()),
+            Kind::Pool { is_standard: false } => _ = self.pool.get_or_insert(a.text()?.to_owned()),
+            Kind::Route => return add_route(profile, a, route4(a)?),
+            Kind::Route6 => return add_route(profile, a, route6(a)?),
+            Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, place)),
+            Kind::InterfaceId => {
+                let id = <[u8; 8]>::try_from(a.value).ok().filter(|id| *id != [0; 8]);
+                profile.interface_id = Some(id.ok_or(a.wrong("must be 8 octets that are not all zero"))?);
+            }
+            Kind::LinkPrefix => match unicast_prefix(a)? {
+                net if net.prefix_len() == net.max_prefix_len() => self.address6 = Some((net.addr(), place)),
+                net => return Ok(set_prefix(&mut profile.link_prefix, net)),
+            },
+            Kind::DelegatedPrefix => {
+                return Ok(set_prefix(&mut profile.delegated_prefix, unicast_prefix(a)?));
+            }
+            Kind::LinkPool => _ = profile.link_prefix.get_or_insert(pool()?),
+            Kind::DelegatedPool => _ = profile.delegated_prefix.get_or_insert(pool()?),
+            Kind::StatefulPool => _ = self.stateful_pool.get_or_insert(a.text()?.to_owned()),
+            Kind::Dns { is_primary } => add_dns(&mut profile.dns, host(a, a.ipv4()?)?, is_primary),
+            Kind::Dns6 { is_primary } => add_dns(&mut profile.dns6, host(a, a.ipv6()?)?, is_primary),
+            Kind::DnsList => return dns_list(&mut profile.dns, a),
+            Kind::Mtu => {
+                let mtu = u16::try_from(a.u32()?).ok().filter(|mtu| *mtu >= 64);
+                self.mtu = mtu.ok_or(a.wrong("must be 64 to 65535 bytes"))?;
+            }
+        }
+        Ok(Outcome::Applied)
+    }
+
+    /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
+    pub fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
+        profile.service.mtu = self.mtu;
+        if let Some((address, place)) = self.address6
+            && !set_address6(profile, address)
+        {
+            findings[place].outcome = Outcome::Invalid(MISFIT);
+        }
+        if let Some(pool) = self.stateful_pool {
+            profile
+                .link_prefix
+                .get_or_insert(PrefixAssignment::Pool(Some(pool)));
+        }
+        profile.ipv4 = match self.address {
+            Some((NO_IPV4, place)) if self.pool.is_none() => {
+                if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() {
+                    findings[place].outcome = Outcome::Rejected(
+                        "is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix or IPv4 pool",
+                    );
+                }
+                None
+            }
+            None | Some((NAS_PICKS | USER_PICKS | NO_IPV4, _)) => Some(Assignment::Pool(self.pool)),
+            Some((address, _)) => Some(Assignment::Fixed(address)),
+        };
+        if let (Some(Assignment::Fixed(address)), Some((netmask, place))) = (&profile.ipv4, self.netmask) {
+            match Ipv4Net::with_netmask(*address, netmask) {
+                // The masks 0.0.0.0 and 255.255.255.255 do not define a routed network.
+                Ok(net) => {
+                    profile.network = Some(net.trunc()).filter(|net| (1..32).contains(&net.prefix_len()))
+                }
+                Err(_) => findings[place].outcome = Outcome::Invalid("must be a contiguous netmask"),
+            }
+        }
+    }
+}
+
+/// Assigns a single IPv6 address, as the link's /64 and the interface identifier for IPV6CP. Returns false if
+/// the identifier is zero or other attributes conflict.
+fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
+    let net = Ipv6Net::new_assert(address, LINK_LENGTH).trunc();
+    let id = (u128::from(address) as u64).to_be_bytes();
+    let has_other_prefix =
+        matches!(&profile.link_prefix, Some(PrefixAssignment::Fixed(prefix)) if *prefix != net);
+    let has_other_id = profile.interface_id.is_some_and(|own| own != id);
+    if id == [0; 8] || has_other_prefix || has_other_id {
+        return false;
+    }
+    profile.link_prefix = Some(PrefixAssignment::Fixed(net));
+    profile.interface_id = Some(id);
+    true
+}
+
+/// Sets a fixed prefix. It takes precedence over a pool, but not over an earlier fixed prefix.
+fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
+    match into {
+        Some(PrefixAssignment::Fixed(first)) if *first != net => {
+            Outcome::Ignored("a session has only one prefix of this kind, and the first one applies")
+        }
+        _ => {
+            *into = Some(PrefixAssignment::Fixed(net));
+            Outcome::Applied
+        }
+    }
+}
+
+fn add_route(
+    profile: &mut Profile,
+    a: &Attribute<'_>,
+    (route, outcome): (Route, Outcome),
+) -> Result<Outcome, WrongValue> {
+    if profile.routes.len() >= ROUTES_MAX {
+        return Err(a.wrong("a subscriber may have at most 64 routes"));
+    }
+    profile.routes.push(route);
+    Ok(outcome)
+}
+
+/// Adds a DNS server unless it is already listed. A reply for several router vendors repeats the same server.
+fn add_dns<A: PartialEq>(servers: &mut Vec<A>, server: A, is_primary: bool) {
+    if !servers.contains(&server) {
+        servers.insert(if is_primary { 0 } else { servers.len() }, server);
+    }
+}
+
+fn dns_list(servers: &mut Vec<Ipv4Addr>, a: &Attribute<'_>) -> Result<Outcome, WrongValue> {
+    let mut outcome = Outcome::Applied;
+    for word in a.text()?.split_ascii_whitespace() {
+        match word.parse().ok().and_then(|server| host(a, server).ok()) {
+            Some(server) => add_dns(servers, server, false),
+            None => outcome = Outcome::Invalid("must be addresses of DNS servers"),
+        }
+    }
+    Ok(outcome)
+}
+
+fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, WrongValue> {
+    match a.ipv4()? {
+        special @ (NAS_PICKS | USER_PICKS | NO_IPV4) => Ok(special),
+        address => host(a, address),
+    }
+}
+
+/// Checks that `address` is a valid host address.
+fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, WrongValue> {
+    let ip = address.into();
+    let is_reserved = matches!(ip, IpAddr::V4(v4) if !(1..240).contains(&v4.octets()[0]));
+    match is_reserved || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
+        true => Err(a.wrong(NOT_A_HOST)),
+        false => Ok(address),
+    }
+}
+
+fn unicast_prefix(a: &Attribute<'_>) -> Result<Ipv6Net, WrongValue> {
+    let net = a.prefix()?;
+    match host(a, net.network()).is_ok() && !net.network().is_unicast_link_local() {
+        true => Ok(net),
+        false => Err(a.wrong("must be a prefix of unicast addresses")),
+    }
+}

@@ -1,0 +1,117 @@
+//! Counts the policy and filter names that RADIUS servers send but the configuration does not define.
+
+use std::collections::BTreeMap;
+
+use holdfast_telemetry::metrics::CounterRow;
+
+use super::Policies;
+
+/// Maximum names that are counted separately. Further names share one counter.
+const NAMES_MAX: usize = 64;
+/// Maximum names that a warning lists.
+const NAMES_SHOWN: usize = 5;
+/// The label for all names beyond [`NAMES_MAX`].
+const OTHERS: &str = "(others)";
+
+/// How often RADIUS has named each policy or filter that is not configured.
+#[derive(Debug, Default)]
+pub struct UnknownNames(BTreeMap<String, u64>);
+
+impl UnknownNames {
+    /// Counts one use of an unknown name.
+    pub fn note(&mut self, name: &str) {
+        let is_told_apart = self.0.contains_key(name) || self.0.len() < NAMES_MAX;
+        let name = if is_told_apart { name } else { OTHERS };
+        *self.0.entry(name.to_owned()).or_default() += 1;
+    }
+
+    /// Removes the names that are now configured.
+    pub fn forget_known(&mut self, policies: &Policies) {
+        self.0.retain(|name, _| !policies.knows(name));
+    }
+
+    /// Returns one metric row per name.
+    pub fn counters(&self) -> Vec<CounterRow> {
+        let row = |(name, times): (&String, &u64)| {
+            let help = "Logins and CoA-Requests in which RADIUS named a policy or filter that is not in \
+                the configuration.";
+            CounterRow::new(
+                "policy_unknown_name_total",
+                &[("name", name.clone())],
+                *times,
+                help,
+            )
+        };
+        self.0.iter().map(row).collect()
+    }
+
+    /// Returns a warning for the operator that lists the most frequent names.
+    pub fn warning(&self) -> Option<String> {
+        let mut names: Vec<_> = self.0.iter().collect();
+        names.sort_by_key(|(_, times)| std::cmp::Reverse(**times));
+        let shown: Vec<String> = names
+            .iter()
+            .take(NAMES_SHOWN)
+            .map(|(name, times)| format!("{name:?} ({times})"))
+            .collect();
+        let more = match names.len().saturating_sub(NAMES_SHOWN) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        (!shown.is_empty()).then(|| {
+            format!(
+                "RADIUS names policies or filters that are not in the configuration (number of logins in \
+                 parentheses): {}{more}; add a [[policy]] or [[filter]] for each name, or set [aaa] \
+                 unknown_policy",
+                shown.join(", ")
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_frequent_come_first_and_no_flood_of_names_grows_the_list() {
+        let mut names = UnknownNames::default();
+        assert_eq!(names.warning(), None);
+        for number in 0..1_000 {
+            names.note(&format!("n{number}"));
+        }
+        names.note("n7");
+        names.note("n7");
+        let warning = names.warning().expect("there are some");
+        assert!(
+            warning.contains(": \"(others)\" (936), \"n7\" (3), \"n0\" (1)"),
+            "{warning}"
+        );
+        assert!(warning.contains(" and 60 more;"), "{warning}");
+        assert_eq!(names.counters().len(), NAMES_MAX + 1);
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let mut names = UnknownNames::default();
+        names.note("a\u{1b}[2J\n");
+        let warning = names.warning().expect("there is one");
+        assert!(warning.contains("\"a\\u{1b}[2J\\n\""), "{warning}");
+    }
+
+    #[test]
+    fn what_a_reload_brings_is_forgotten() {
+        let mut names = UnknownNames::default();
+        names.note("gold");
+        names.forget_known(&Policies::default());
+        assert!(names.warning().is_some());
+        let filter = holdfast_config::FilterConfig {
+            name: "gold".to_owned(),
+            rules: Vec::new(),
+            answer: Default::default(),
+            portal: None,
+        };
+        names.forget_known(&Policies::new(&[], &[filter], None));
+        assert_eq!(names.warning(), None);
+    }
+}

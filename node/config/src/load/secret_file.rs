@@ -1,0 +1,124 @@
+//! Reads secrets from separate files, which is how container platforms and secret stores provide them.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+use super::read::Section;
+use crate::Secret;
+
+/// The maximum size of a secret file. A larger file is probably the wrong one.
+const OCTETS_MAX: u64 = 4096;
+
+/// Whether secret files are read, and from where.
+#[derive(Clone, Debug)]
+pub enum SecretFiles {
+    /// Files are read. Relative paths start from this directory, which contains the configuration file.
+    Below(PathBuf),
+    /// Files are not read, because they may not exist. Each path is used as a placeholder for its secret.
+    Unread,
+}
+
+impl SecretFiles {
+    /// Returns the file's full path and the secret in it.
+    pub fn read(&self, path: &Path) -> (PathBuf, Result<Secret, String>) {
+        match self {
+            Self::Below(folder) => {
+                let whole = folder.join(path);
+                let secret = read(&whole);
+                (whole, secret)
+            }
+            Self::Unread => (path.to_owned(), Ok(Secret::new(path.display().to_string()))),
+        }
+    }
+}
+
+impl Section<'_> {
+    /// Reads a secret from `key`, or from the file that `file_key` names.
+    pub fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
+        let is_here = self.has(key);
+        let here = self.optional(key);
+        let Some(path) = self.optional::<String>(file_key) else {
+            return here;
+        };
+        if is_here {
+            self.mistake(
+                file_key,
+                format!("cannot be set together with {key}; remove one of the two"),
+            );
+            return here;
+        }
+        let read = self.secret_of(Path::new(&path));
+        read.map_err(|text| self.mistake(file_key, text)).ok()
+    }
+}
+
+/// Reads a secret file. One trailing line break is removed, because editors add it.
+fn read(path: &Path) -> Result<Secret, String> {
+    let shown = path.display();
+    let mut octets = Zeroizing::new(Vec::new());
+    File::open(path)
+        .and_then(|file| file.take(OCTETS_MAX + 1).read_to_end(&mut octets))
+        .map_err(|error| format!("{shown} cannot be read: {error}"))?;
+    if octets.len() as u64 > OCTETS_MAX {
+        return Err(format!(
+            "{shown} is larger than {OCTETS_MAX} bytes, the limit for a secret file; check that this is the \
+             right file"
+        ));
+    }
+    let text = octets.strip_suffix(b"\n").unwrap_or(&octets);
+    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    match text.is_empty() {
+        true => Err(format!("{shown} is empty")),
+        false => Ok(Secret::new(text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::{Config, LoadError};
+
+    #[test]
+    fn a_secret_comes_from_its_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
+        write("carrier", "s3cret\r\n");
+        write("empty", "\n");
+        let file = folder.path().join("holdfast.toml");
+        let load = |lac: &str| {
+            let text = format!(
+                "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n{lac}\n"
+            );
+            fs::write(&file, text).expect("written");
+            Config::load(&file, |_, _| Vec::new())
+        };
+        let config = load("secret_file = \"carrier\"").expect("right");
+        assert_eq!(config.lacs[0].secret, Some(Secret::new("s3cret")));
+        assert!(config.lacs[0].require_challenge);
+        let absolute = format!("secret_file = \"{}\"", folder.path().join("carrier").display());
+        assert_eq!(load(&absolute).expect("right").lacs, config.lacs);
+        for (lac, says) in [
+            ("secret_file = \"empty\"", "empty is empty"),
+            ("secret_file = \"none\"", "none cannot be read"),
+            (
+                "secret = \"a\"\nsecret_file = \"carrier\"",
+                "cannot be set together with secret",
+            ),
+        ] {
+            let Err(LoadError::Mistakes(mistakes)) = load(lac) else {
+                panic!("{lac} is taken");
+            };
+            let text = mistakes[0].to_string();
+            assert!(
+                text.contains(says) && text.contains("lac[0].secret_file"),
+                "{text}"
+            );
+            assert_eq!(mistakes.len(), 1, "{mistakes:?}");
+        }
+    }
+}

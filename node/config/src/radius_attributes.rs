@@ -1,0 +1,16 @@
+//! The supported RADIUS attributes, standard and vendor-specific, and the action for each. This module has
+//! only data: `aaa::radius` parses the values.
+//!
+//! `dictionary` has the numbers, `table` maps each attribute of an Access-Accept or CoA-Request to an action,
+//! `action` lists the possible actions, and `name` identifies an attribute in the configuration, the log and
+//! the metrics.
+
+mod action;
+pub mod dictionary;
+#[cfg(test)]
+mod docs_test;
+mod name;
+pub mod table;
+
+pub use action::{Action, Direction, Family, Mppe, Network, Service, Session, Unsupported};
+pub use name::AttributeName;

@@ -1,0 +1,33 @@
+//! `[accounting]`: the accounting settings that apply to all RADIUS server groups.
+
+use std::time::Duration;
+
+use crate::keys::{default_from_keys, duration, section};
+use crate::load::read::Section;
+use crate::values::duration::{self, HOUR, MINUTE};
+
+section! {
+    /// `[accounting]`
+    pub struct AccountingConfig {
+        /// Interval between Interim-Updates, 1m to 24h, for sessions without an Acct-Interim-Interval from
+        /// RADIUS. `"0s"` disables Interim-Updates for these sessions.
+        interim_interval: Duration = duration(Duration::ZERO..=24 * HOUR).described_as_text().example("5m")
+            .default("10m"),
+    }
+}
+
+default_from_keys!(AccountingConfig);
+
+/// The shortest interval between Interim-Updates (RFC 2869 §5.16).
+const INTERIM_MIN: Duration = MINUTE;
+
+pub(crate) fn accounting_rules(config: &mut AccountingConfig, s: &Section<'_>) {
+    let interim_interval = config.interim_interval;
+    if !interim_interval.is_zero() && interim_interval < INTERIM_MIN {
+        let [given, least] = [interim_interval, INTERIM_MIN].map(duration::format);
+        s.mistake(
+            "interim_interval",
+            format!("{given} is too short; use at least {least}, or \"0s\" to disable Interim-Updates"),
+        );
+    }
+}

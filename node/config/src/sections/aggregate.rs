@@ -1,0 +1,284 @@
+//! `[[aggregate]]`: a rate limit on the total traffic of many sessions, and the rules that select those
+//! sessions.
+
+use std::collections::HashSet;
+
+use holdfast_dataplane::rate::{AGGREGATES_MAX, Membership};
+
+use super::policy::Rate;
+use crate::keys::{converted, list, name, number, section};
+use crate::load::read::{Reader, Section};
+use crate::{Config, Pattern};
+
+section! {
+    /// `[[aggregate]]`. A rate that is not set is 0.
+    pub struct AggregateConfig {
+        /// Unique name of the aggregate.
+        name: String = name::<64>().example("carrier-a").required(),
+        /// Limit on the sum of the uploads in the whole cluster, 1k to 400G bit/s.
+        rate_up: u64 = converted(|rate: Rate| rate.0).example("2G").unset("unlimited", 0),
+        /// Limit on the sum of the downloads in the whole cluster, 1k to 400G bit/s.
+        rate_down: u64 = converted(|rate: Rate| rate.0).example("10G").unset("unlimited", 0),
+        /// Bytes to count in addition to each IP packet, if the carrier charges for its headers.
+        overhead: u8 = number(0..=u8::MAX).default(0),
+        /// Only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
+        lacs: Vec<String> = list().example("far").default(""),
+        /// Only users whose name ends in `@` and one of these realms. `[]` matches all users.
+        realms: Vec<String> = list().example("shop.example").default(""),
+        /// Only sessions with one of these `[[policy]]` sections. `[]` matches all sessions.
+        policies: Vec<String> = list().example("fibre").default(""),
+        /// Only sessions for which RADIUS has sent a Class that matches one of these patterns. `*` and `?` are wildcards, and
+        /// letter case is ignored. `[]` matches all sessions.
+        classes: Vec<Pattern> = list().example("reseller-7*").default(""),
+    }
+}
+
+/// The properties of a session that determine its aggregates.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AggregateTerms<'a> {
+    /// The name of the `[[lac]]`.
+    pub lac: &'a str,
+    /// The user name as the subscriber sent it.
+    pub user: &'a [u8],
+    /// The name of the policy, or `UP/DOWN` if each direction has its own policy.
+    pub policy: &'a str,
+    /// The Class attributes.
+    pub classes: &'a [Vec<u8>],
+}
+
+impl AggregateTerms<'_> {
+    fn has_policy(&self, name: &str) -> bool {
+        self.policy == name
+            || self
+                .policy
+                .split_once('/')
+                .is_some_and(|(up, down)| up == name || down == name)
+    }
+}
+
+/// How an aggregate selects its sessions. A session is in one aggregate of each kind at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    All,
+    ByLac,
+    BySubscriber,
+}
+
+impl AggregateConfig {
+    fn kind(&self) -> Kind {
+        match self.realms.is_empty() && self.policies.is_empty() && self.classes.is_empty() {
+            true if self.lacs.is_empty() => Kind::All,
+            true => Kind::ByLac,
+            false => Kind::BySubscriber,
+        }
+    }
+
+    fn selects(&self, session: &AggregateTerms<'_>, realm: Option<&[u8]>) -> bool {
+        fn allows<T>(list: &[T], matches: impl Fn(&T) -> bool) -> bool {
+            list.is_empty() || list.iter().any(matches)
+        }
+        allows(&self.lacs, |lac| lac == session.lac)
+            && allows(&self.realms, |known| {
+                realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()))
+            })
+            && allows(&self.policies, |name| session.has_policy(name))
+            && allows(&self.classes, |pattern| {
+                session.classes.iter().any(|class| pattern.matches(class))
+            })
+    }
+}
+
+impl Config {
+    /// Returns the realm by which a user is matched. With `strip_realm`, RADIUS accepts any made-up realm, so
+    /// an unlisted realm is treated as the default realm. Otherwise a user could escape that realm's limit.
+    fn aggregate_realm<'a>(&'a self, user: &'a [u8]) -> Option<&'a [u8]> {
+        let own = self.login.realm_of(user)?;
+        let mut listed = self.aggregates.iter().flat_map(|aggregate| &aggregate.realms);
+        match self.login.strip_realm && !listed.any(|realm| own.eq_ignore_ascii_case(realm.as_bytes())) {
+            true => self.login.default_realm.as_deref().map(str::as_bytes),
+            false => Some(own),
+        }
+    }
+
+    /// Returns the first aggregate of each kind that selects the session, and the session's weight.
+    /// `number_of` maps an aggregate's name to its number.
+    pub fn membership(&self, session: &AggregateTerms<'_>, number_of: impl Fn(&str) -> u8) -> Membership {
+        let mut membership = Membership::default();
+        let realm = self.aggregate_realm(session.user);
+        for aggregate in &self.aggregates {
+            let place = &mut membership.numbers[aggregate.kind() as usize];
+            if *place == 0 && aggregate.selects(session, realm) {
+                *place = number_of(&aggregate.name);
+            }
+        }
+        if !membership.is_empty() {
+            let policies = self
+                .policies
+                .iter()
+                .filter(|policy| session.has_policy(&policy.name));
+            membership.weight = policies.map(|policy| policy.weight).max().unwrap_or(1);
+        }
+        membership
+    }
+
+    /// Whether the session's policy has `rate_mode = "police"`. If it has one policy per direction, both must.
+    pub fn polices(&self, session: &AggregateTerms<'_>) -> bool {
+        let mut own = self
+            .policies
+            .iter()
+            .filter(|policy| session.has_policy(&policy.name))
+            .peekable();
+        own.peek().is_some() && own.all(|policy| policy.polices())
+    }
+}
+
+pub(crate) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) {
+    if aggregate
+        .realms
+        .iter()
+        .any(|realm| realm.contains('@') || realm.is_empty())
+    {
+        s.mistake(
+            "realms",
+            "each realm must be the part of a user name after the @, without the @",
+        );
+    }
+}
+
+/// Reports unknown LAC or policy names, and aggregates that are shadowed by an earlier one.
+pub(crate) fn check(config: &Config, reader: &Reader) {
+    let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
+    let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    for (index, aggregate) in config.aggregates.iter().enumerate() {
+        let mistake = |key: &str, text: String| reader.mistake(&format!("aggregate[{index}].{key}"), text);
+        if index == AGGREGATES_MAX {
+            return mistake(
+                "name",
+                format!("there are more than {AGGREGATES_MAX} [[aggregate]] sections"),
+            );
+        }
+        for name in aggregate.lacs.iter().filter(|name| !lacs.contains(name)) {
+            mistake("lacs", format!("there is no [[lac]] named \"{name}\""));
+        }
+        for name in aggregate.policies.iter().filter(|name| !policies.contains(name)) {
+            mistake("policies", format!("there is no [[policy]] named \"{name}\""));
+        }
+        if let Some(earlier) = config.aggregates[..index]
+            .iter()
+            .find(|earlier| overlap(earlier, aggregate))
+        {
+            let text = format!(
+                "selects sessions that the aggregate \"{}\" already has; merge the two, or select different sessions",
+                earlier.name
+            );
+            mistake("name", text);
+        }
+    }
+}
+
+/// Whether `one` selects sessions that `other` names explicitly. Other overlaps depend on what RADIUS sends.
+fn overlap(one: &AggregateConfig, other: &AggregateConfig) -> bool {
+    fn share<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
+        one.is_empty() || one.iter().any(|one| other.iter().any(|other| same(one, other)))
+    }
+    one.kind() == other.kind()
+        && share(&one.lacs, &other.lacs, PartialEq::eq)
+        && share(&one.realms, &other.realms, |one, other| {
+            one.eq_ignore_ascii_case(other)
+        })
+        && share(&one.policies, &other.policies, PartialEq::eq)
+        && share(&one.classes, &other.classes, PartialEq::eq)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_config;
+
+    const POLICY: &str = "[[policy]]\nname = 'gold'\nweight = 4\n";
+
+    fn number_of(name: &str) -> u8 {
+        name[1..].parse::<u8>().expect("a position") + 1
+    }
+
+    fn file(selectors: &[&str]) -> String {
+        let section = |(at, keys)| format!("[[aggregate]]\nname = 'n{at}'\n{keys}\n");
+        POLICY.to_owned() + &selectors.iter().enumerate().map(section).collect::<String>()
+    }
+
+    #[test]
+    fn a_session_is_in_the_first_aggregate_of_each_kind() {
+        let config = test_config::with(&file(&[
+            "realms = ['Shop.example']\nlacs = ['any']",
+            "classes = ['r7*']",
+            "policies = ['gold']",
+            "lacs = ['any']",
+            "",
+        ]));
+        let classes = [b"x".to_vec(), b"r7:1".to_vec()];
+        let of = |lac, user: &str, policy, classes| {
+            let membership = config.membership(
+                &AggregateTerms {
+                    lac,
+                    user: user.as_bytes(),
+                    policy,
+                    classes,
+                },
+                number_of,
+            );
+            (membership.numbers, membership.weight)
+        };
+        assert_eq!(of("b", "shop.example", "", &[]), ([5, 0, 0], 1));
+        assert_eq!(of("any", "x@y@SHOP.example", "gold", &classes), ([5, 4, 1], 4));
+        assert_eq!(of("b", "x@shop.example", "", &classes), ([5, 0, 2], 1));
+        assert_eq!(of("b", "", "basic/gold", &[]), ([5, 0, 3], 4));
+        assert!(
+            test_config::with(POLICY)
+                .membership(&AggregateTerms::default(), number_of)
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn an_aggregate_that_would_be_ignored_is_refused() {
+        let realms: Vec<_> = (0..=AGGREGATES_MAX)
+            .map(|at| format!("realms = ['r{at}']"))
+            .collect();
+        let realms: Vec<_> = realms.iter().map(String::as_str).collect();
+        for (selectors, expected) in [
+            (&["", ""][..], "\"n0\" already has"),
+            (&["lacs = ['any']", "lacs = ['any']"], "\"n0\" already has"),
+            (
+                &["realms = ['x']", "realms = ['X']\nlacs = ['any']"],
+                "\"n0\" already has",
+            ),
+            (&["lacs = ['b']"], "there is no [[lac]] named"),
+            (&["policies = ['b']"], "there is no [[policy]] named"),
+            (&["realms = ['@x']"], "without the @"),
+            (&realms, "more than 255"),
+        ] {
+            let found = format!(
+                "{:?}",
+                test_config::parse(&file(selectors)).expect_err("a mistake")
+            )
+            .replace('\\', "");
+            assert!(found.contains(expected), "{found}");
+        }
+        test_config::with(&file(&realms[1..]));
+    }
+
+    #[test]
+    fn a_session_is_policed_only_if_all_its_policies_say_so() {
+        let config = crate::test_config::with(
+            "[[policy]]\nname = 'fibre'\nrate_mode = 'police'\n[[policy]]\nname = 'dsl'\n",
+        );
+        let polices = |policy| {
+            config.polices(&AggregateTerms {
+                policy,
+                ..AggregateTerms::default()
+            })
+        };
+        let policies = ["fibre", "fibre/fibre", "fibre/dsl", "dsl", "removed", ""];
+        assert_eq!(policies.map(polices), [true, true, false, false, false, false]);
+    }
+}

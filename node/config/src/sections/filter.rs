@@ -1,0 +1,304 @@
+//! `[[filter]]`: packet filters for subscriber traffic.
+
+use std::collections::HashSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
+use holdfast_dataplane::filter::{Action, Answer, Direction, Filter, Flow, Rule};
+use holdfast_dataplane::ip::TCP;
+
+use crate::keys::{choices, list, name, section, value};
+use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::model::Config;
+
+/// The maximum number of rules in a filter. Each packet may be compared with all of them.
+const RULES_MAX: usize = 256;
+/// The maximum number of filters in a policy.
+pub(crate) const FILTERS_MAX: usize = 16;
+
+section! {
+    /// `[[filter]]`
+    pub struct FilterConfig {
+        /// Name of the filter. It must be unique among filters and policies.
+        name: String = name::<253>().example("garden").required(),
+        /// The filter rules in the order in which they are evaluated, at most 256. `[]` permits all traffic.
+        rules: Vec<Rule> = list().example("deny in tcp from any to any 25").required_elsewhere(),
+        /// The response to a denied packet from the subscriber. `icmp`: ICMP "administratively prohibited".
+        /// `none`: no response. This key cannot be combined with `portal`.
+        answer: FilterAnswer = value().default(FilterAnswer::default().name()),
+        /// The URL to which denied HTTP requests (port 80) are redirected. HTTPS requests are not redirected.
+        portal: Option<Portal> = value().example("http://192.0.2.80/").optional("none"),
+    }
+}
+
+choices! {
+    /// The values of `[[filter]] answer`.
+    #[derive(Default)]
+    pub enum FilterAnswer {
+        #[default]
+        Icmp = "icmp",
+        None = "none",
+    }
+}
+
+/// The URL of a captive portal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Portal(String);
+
+impl Portal {
+    /// Returns the portal's address and port, if the URL's host is an IP address.
+    fn server(&self) -> Option<(IpAddr, u16)> {
+        let (scheme, rest) = self.0.split_once("://")?;
+        let authority = rest.split(['/', '?', '#']).next()?;
+        let standard = if scheme == "https" { 443 } else { 80 };
+        if let Ok(address) = authority.parse::<Ipv4Addr>() {
+            return Some((address.into(), standard));
+        }
+        let bare = authority
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
+        if let Some(address) = bare.and_then(|address| address.parse::<Ipv6Addr>().ok()) {
+            return Some((address.into(), standard));
+        }
+        let address: std::net::SocketAddr = authority.parse().ok()?;
+        Some((address.ip(), address.port()))
+    }
+}
+
+impl FilterConfig {
+    /// Returns the packet threads' response to a denied packet.
+    pub fn answer(&self) -> Answer {
+        match (&self.portal, self.answer) {
+            (Some(portal), _) => Answer::Portal(Redirect::new(&portal.0)),
+            (None, FilterAnswer::Icmp) => Answer::Prohibited,
+            (None, FilterAnswer::None) => Answer::Silence,
+        }
+    }
+
+    /// Returns the rules that let redirected subscribers reach the portal even on a protected address: the
+    /// filter's permits for a specific address and port, and one for the portal itself.
+    pub(crate) fn to_portal(&self) -> Vec<Rule> {
+        let Some(portal) = &self.portal else {
+            return Vec::new();
+        };
+        let names_it = |rule: &&Rule| {
+            let Rule {
+                action,
+                direction,
+                to,
+                ..
+            } = rule;
+            let is_one = to.net.is_some() && !to.except && !to.ports.is_empty();
+            *action == Action::Permit && *direction != Some(Direction::Out) && is_one
+        };
+        let server = portal.server().map(|(address, port)| {
+            let rule = format!("permit in tcp from any to {address} {port}");
+            rule.parse().expect("a rule as the manual has them")
+        });
+        self.rules
+            .iter()
+            .filter(names_it)
+            .cloned()
+            .chain(server)
+            .collect()
+    }
+
+    /// Whether the rules permit a TCP connection from a subscriber to this address and port.
+    fn lets_connect(&self, (server, port): (IpAddr, u16)) -> bool {
+        let any = match server {
+            IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
+            IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
+        };
+        let filter = Filter::new(
+            &self.name,
+            self.rules.clone(),
+            Answer::Silence,
+            Default::default(),
+        );
+        let segment = |source, destination, flags| Transport::Tcp {
+            source,
+            destination,
+            flags,
+        };
+        let flow = |source, destination, transport| Flow {
+            source,
+            destination,
+            protocol: TCP,
+            transport,
+        };
+        // Test a SYN from an ephemeral port, and the SYN-ACK.
+        let there = flow(any, server, segment(50_000, port, 0x02));
+        let back = flow(server, any, segment(port, 50_000, 0x12));
+        filter.passes(Direction::In, &there) && filter.passes(Direction::Out, &back)
+    }
+}
+
+impl Scalar for Rule {
+    fn from_raw(raw: &Raw) -> Result<Self, String> {
+        raw.text()?.parse()
+    }
+}
+
+impl Scalar for Portal {
+    fn from_raw(raw: &Raw) -> Result<Self, String> {
+        let text = raw.text()?;
+        let after = ["http://", "https://"]
+            .iter()
+            .find_map(|scheme| text.strip_prefix(scheme));
+        let is_plain = |text: &str| {
+            text.bytes()
+                .all(|octet| octet.is_ascii_graphic() && !b"\"<>\\".contains(&octet))
+        };
+        match after {
+            Some(rest) if !rest.is_empty() && !rest.starts_with(['/', '?', '#']) && is_plain(rest) => {
+                if text.len() > LOCATION_MAX {
+                    return Err(format!("is longer than {LOCATION_MAX} bytes"));
+                }
+                Ok(Self(text.to_owned()))
+            }
+            _ => Err(format!(
+                "must be a URL such as \"http://portal.example.net/\", with special characters encoded as \
+                 %XX, not \"{}\"",
+                text.escape_default()
+            )),
+        }
+    }
+}
+
+pub(crate) fn filter_rules(filter: &mut FilterConfig, s: &Section<'_>) {
+    if !s.has("rules") {
+        s.mistake("rules", "is missing; use [] to permit all traffic");
+    }
+    let count = filter.rules.len();
+    if count > RULES_MAX {
+        s.mistake("rules", format!("has {count} rules; the limit is {RULES_MAX}"));
+    }
+    if s.has("answer") && filter.portal.is_some() {
+        s.mistake(
+            "answer",
+            "has no effect with a portal: denied HTTP requests are redirected, and other denied packets get \
+             an ICMP error",
+        );
+    }
+}
+
+/// Reports ambiguous or unknown filter names, and portals that their own filter blocks.
+pub(crate) fn check(config: &Config, reader: &Reader) {
+    let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
+    let filters: HashSet<&String> = config.filters.iter().map(|filter| &filter.name).collect();
+    for (index, filter) in config.filters.iter().enumerate() {
+        if policies.contains(&filter.name) {
+            reader.mistake(
+                &format!("filter[{index}].name"),
+                format!(
+                    "a [[policy]] is also named \"{}\", so a Filter-Id would be ambiguous; rename one of \
+                     them",
+                    filter.name
+                ),
+            );
+        }
+        let server = filter.portal.as_ref().and_then(Portal::server);
+        if let Some(server) = server.filter(|server| !filter.lets_connect(*server)) {
+            reader.mistake(
+                &format!("filter[{index}].portal"),
+                format!(
+                    "port {} of {} is denied by the rules, so subscribers cannot reach the portal; permit \
+                     it in both directions",
+                    server.1, server.0
+                ),
+            );
+        }
+    }
+    for (index, policy) in config.policies.iter().enumerate() {
+        for (position, name) in policy.filters.iter().enumerate() {
+            if !filters.contains(name) {
+                reader.mistake(
+                    &format!("policy[{index}].filters[{position}]"),
+                    format!("there is no [[filter]] named \"{name}\""),
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n";
+
+    fn parse(more: &str) -> Result<Config, String> {
+        let none = std::iter::empty::<(String, String)>();
+        Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), none).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_garden() {
+        let config = parse(
+            "[[filter]]\nname = \"garden\"\nportal = \"http://192.0.2.80:8080/pay?line=1\"\n\
+             rules = [\"permit both tcp from any to 192.0.2.80 8080\", \"deny in ip from any to any\"]\n\
+             [[filter]]\nname = \"none\"\nrules = []\nanswer = \"none\"\n\
+             [[policy]]\nname = \"unpaid\"\nfilters = [\"garden\", \"none\"]\n",
+        )
+        .expect("no mistake");
+        let [garden, none] = &config.filters[..] else {
+            panic!("two filters")
+        };
+        assert_eq!((garden.rules.len(), config.policies[0].filters.len()), (2, 2));
+        assert!(matches!(garden.answer(), Answer::Portal(_)));
+        assert_eq!((none.answer(), none.rules.len()), (Answer::Silence, 0));
+    }
+
+    #[test]
+    fn mistakes_say_what_would_be_right() {
+        for (more, expected) in [
+            ("[[filter]]\nname = \"f\"\n", "filter[0].rules: is missing"),
+            (
+                "[[filter]]\nname = \"f\"\nrules = [\"deny up ip from any to any\"]\n",
+                "filter[0].rules[0]: has \"up\" where \"in\", \"out\", \"both\" is expected",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"tcp\"\n",
+                "filter[0].answer: must be",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"icmp\"\nportal = \"http://a/\"\n",
+                "filter[0].answer: has no effect with a portal",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\nportal = \"a.example\"\n",
+                "filter[0].portal: must be a URL",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\nportal = \"http://a/\\r\\nx\"\n",
+                "filter[0].portal: must be a URL",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\n[[policy]]\nname = \"f\"\n",
+                "filter[0].name: a [[policy]] is also named \"f\"",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nrules = []\n[[filter]]\nname = \"f\"\nrules = []\n",
+                "filter[1].name",
+            ),
+            (
+                "[[policy]]\nname = \"p\"\nfilters = [\"gone\"]\n",
+                "policy[0].filters[0]: there is no [[filter]] named \"gone\"",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nportal = \"https://192.0.2.80/\"\nrules = [\"permit both tcp from any to 192.0.2.80 80\"]\n",
+                "filter[0].portal: port 443 of 192.0.2.80 is denied by the rules",
+            ),
+            (
+                "[[filter]]\nname = \"f\"\nportal = \"http://[2001:db8::1]/\"\nrules = [\"permit in tcp from any to 2001:db8::1 80\"]\n",
+                "filter[0].portal: port 80 of 2001:db8::1 is denied",
+            ),
+        ] {
+            let found = parse(more).expect_err(more);
+            assert!(found.contains(expected), "{more}\n{found}");
+        }
+    }
+}

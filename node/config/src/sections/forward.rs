@@ -1,0 +1,235 @@
+//! `[[forward]]`, the configuration of tunnel switching: which sessions are switched, and to which next LNS.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use holdfast_lns::dialling::endpoint::{BadEndpoint, Endpoint};
+use holdfast_lns::switching::relayed_avps::Told;
+use holdfast_telemetry::names::with_realm;
+
+use crate::keys::{keys_of, list, name, secret, section, value};
+use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::{Config, Pattern, PeerIpsec, Secret};
+
+/// The maximum number of endpoints in one section.
+pub(crate) const ENDPOINTS_MAX: usize = 16;
+
+section! {
+    /// `[[forward]]`. The realms are stored in lower case.
+    pub struct ForwardConfig {
+        /// Unique name of this section. It appears in the log and identifies the tunnels to the next LNS.
+        name: String = name::<64>().example("shops").required(),
+        /// Switch users whose name ends in `@` and one of these realms. If `realms` and `users` are both
+        /// empty, every user name matches.
+        realms: Vec<String> = list().example("shop.example").default(""),
+        /// Also switch users whose whole name matches one of these patterns. `*` and `?` are wildcards, and
+        /// letter case is ignored.
+        users: Vec<Pattern> = list().example("*/shop@carrier.example").default("").listed_after("lacs"),
+        /// Switch only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
+        lacs: Vec<String> = list().example("far").default(""),
+        /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
+        /// addresses of one DNS name share the load.
+        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        /// The tunnel secret shared with the next LNS. Both ends authenticate each other with it.
+        secret: Option<Secret> = secret("secret_file", "shops", "tunnel secret")
+            .example("a long random secret").optional("none"),
+        /// The Host Name AVP that Holdfast sends to the next LNS.
+        host_name: Option<String> = name::<64>().example("wholesale").optional("as in `[node]`"),
+        /// Source address of the tunnels to the next LNS. The default comes from `[anycast] addresses`, or
+        /// else from `[node] listen`.
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        /// With `"routed"`, new tunnels to the next LNS use only an [IPsec interface](ipsec.md#routed-mode).
+        ipsec: PeerIpsec = value().default("off"),
+        /// The details of a call that are sent to the next LNS.
+        told: Told = keys_of!(Told {
+            /// Whether to send the Calling Number and Called Number AVPs to the next LNS.
+            numbers: bool = value().default(true),
+            /// Whether to send the access line information (RFC 5515) to the next LNS.
+            line: bool = value().default(true),
+            /// Whether to send proxy LCP and proxy authentication AVPs to the next LNS. They are never sent
+            /// without a tunnel secret.
+            proxy: bool = value().default(true),
+        }),
+    }
+}
+
+/// The name of tunnels that a RADIUS server requests. It may be followed by a colon and a name that the
+/// server chose.
+pub const BY_RADIUS: &str = "radius";
+/// The message for a section that uses this reserved name.
+pub(crate) const OF_RADIUS: &str = "is reserved for tunnels that RADIUS servers request; choose another name";
+
+/// Whether `name` is reserved for tunnels that a RADIUS server requests.
+pub(crate) fn is_of_radius(name: &str) -> bool {
+    let rest = name.strip_prefix(BY_RADIUS);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+}
+
+impl Scalar for Endpoint {
+    fn from_raw(raw: &Raw) -> Result<Self, String> {
+        let text = raw.text()?;
+        text.parse().map_err(|bad| match bad {
+            BadEndpoint::NoDestination => {
+                format!("\"{text}\" cannot be dialled; use the LNS's unicast address and a port above 0")
+            }
+            BadEndpoint::Syntax => format!(
+                "must be an address or a DNS name, such as \"192.0.2.7\" or \"lns.example.net:1701\", not \
+                 \"{text}\""
+            ),
+        })
+    }
+}
+
+pub(crate) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
+    let realms = &mut forward.realms;
+    if realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
+        s.mistake(
+            "realms",
+            "each realm must be the part of a user name after the @, without the @",
+        );
+    }
+    realms.iter_mut().for_each(|realm| realm.make_ascii_lowercase());
+    if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() {
+        s.mistake(
+            "realms",
+            "is missing; set realms, users or lacs to select the sessions to switch",
+        );
+    }
+    if !(1..=ENDPOINTS_MAX).contains(&forward.endpoints.len()) {
+        s.mistake("endpoints", "must list from 1 to 16 LNSs");
+    }
+}
+
+/// Reports unknown LAC profiles, and endpoints that would loop back to this node.
+pub(crate) fn check(config: &Config, reader: &Reader) {
+    let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
+    let listen: HashSet<_> = config.node.listen.iter().collect();
+    for (index, forward) in config.forwards.iter().enumerate() {
+        for name in &forward.lacs {
+            if !lacs.contains(name) {
+                reader.mistake(
+                    &format!("forward[{index}].lacs"),
+                    format!("there is no [[lac]] named \"{name}\""),
+                );
+            }
+        }
+        let mut addresses = forward.endpoints.iter().filter_map(Endpoint::address);
+        if let Some(own) = addresses.find(|address| listen.contains(address)) {
+            reader.mistake(
+                &format!("forward[{index}].endpoints"),
+                format!("{own} is this node's own listen address, so switched sessions would loop"),
+            );
+        }
+    }
+}
+
+/// A reserved name is only a warning, because earlier releases accept it.
+pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = String> {
+    let reserved = config
+        .forwards
+        .iter()
+        .filter(|forward| is_of_radius(&forward.name));
+    reserved.map(|forward| format!("[[forward]] name \"{}\" {OF_RADIUS}", forward.name))
+}
+
+impl Config {
+    /// Whether a RADIUS server requested the tunnel with this name.
+    pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {
+        is_of_radius(tunnel_name)
+    }
+
+    /// Whether any session of this `[[lac]]` can be switched to another LNS.
+    pub fn may_switch(&self, lac: &str) -> bool {
+        let covers =
+            |forward: &ForwardConfig| forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac);
+        self.aaa.forward || self.forwards.iter().any(covers)
+    }
+
+    /// Returns the first `[[forward]]` that matches a session of the profile `lac`. `user` is `None` while
+    /// the user name is unknown.
+    pub fn forward(&self, lac: &str, user: Option<&[u8]>) -> Option<&ForwardConfig> {
+        let realm = user.and_then(|name| self.login.realm_of(name));
+        let whole = user.and_then(|name| with_realm(name, self.login.default_realm.as_deref()));
+        self.forwards.iter().find(|forward| {
+            let is_realm =
+                |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
+            let is_user = |pattern: &Pattern| {
+                user.into_iter()
+                    .chain(whole.as_deref())
+                    .any(|name| pattern.matches(name))
+            };
+            let takes_any_name = forward.realms.is_empty() && forward.users.is_empty();
+            (forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac))
+                && (takes_any_name
+                    || forward.realms.iter().any(is_realm)
+                    || forward.users.iter().any(is_user))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<Config, String> {
+        let pool = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n";
+        Config::parse(Path::new("h.toml"), &(pool.to_owned() + text), []).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_session_goes_where_its_lac_or_its_realm_says() {
+        let config = parse(
+            "[[lac]]\nname = \"a\"\nhost_name = \"a\"\n[[lac]]\nname = \"b\"\nhost_name = \"b\"\n\
+             [[forward]]\nname = \"realm\"\nrealms = [\"Shop.example\"]\nendpoints = [\"192.0.2.7\"]\n\
+             [[forward]]\nname = \"all of b\"\nlacs = [\"b\"]\nendpoints = [\"192.0.2.8:1702\", \"2001:db8::8\", \"lns.invalid\"]\n",
+        )
+        .expect("it is right");
+        let name = |lac, user: Option<&str>| {
+            config
+                .forward(lac, user.map(str::as_bytes))
+                .map(|found| found.name.as_str())
+        };
+        assert_eq!(name("a", None), None);
+        assert_eq!(name("a", Some("ada@other.example")), None);
+        assert_eq!(name("a", Some("shop.example")), None);
+        assert_eq!(name("a", Some("x@ada@SHOP.example")), Some("realm"));
+        assert_eq!(name("b", None), Some("all of b"));
+        assert_eq!(name("b", Some("ada@shop.example")), Some("realm"));
+        let endpoints: Vec<String> = config.forwards[1]
+            .endpoints
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(
+            endpoints,
+            ["192.0.2.8:1702", "[2001:db8::8]:1701", "lns.invalid:1701"]
+        );
+    }
+
+    #[test]
+    fn mistakes_name_their_key() {
+        let mistakes = |keys: &str| {
+            parse(&format!("[[forward]]\nname = \"x\"\n{keys}"))
+                .map(|_| ())
+                .unwrap_err()
+        };
+        for (keys, said) in [
+            ("endpoints = [\"192.0.2.7\"]", "set realms, users or lacs"),
+            ("realms = [\"a\"]", "from 1 to 16 LNSs"),
+            ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "cannot be dialled"),
+            (
+                "lacs = [\"a\"]\nendpoints = [\"192.0.2.7\"]",
+                "no [[lac]] named \"a\"",
+            ),
+            (
+                "realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]",
+                "cannot be dialled",
+            ),
+        ] {
+            let told = mistakes(keys);
+            assert!(told.contains(said), "{keys}: {told}");
+        }
+    }
+}

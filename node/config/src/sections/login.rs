@@ -1,0 +1,258 @@
+//! `[login]`: rules for every login that is not switched, whether RADIUS or a `[[user]]` accepts it.
+
+use holdfast_telemetry::names::without_realm;
+use ipnet::IpNet;
+
+use crate::keys::{choices, default_from_keys, keys_of, list, name, section, value};
+use crate::load::read::{Reader, Section};
+use crate::{Config, PoolConfig};
+
+/// The most names that `shared_users` may have. The list is searched at each login.
+const SHARED_USERS_MAX: usize = 256;
+
+section! {
+    /// `[login]`
+    pub struct LoginConfig {
+        /// The default pools. A `[[lac]]` may name others.
+        pools: DefaultPools = keys_of!(DefaultPools {
+            /// The `[[pool]]` that supplies the IPv4 address when neither RADIUS nor the `[[user]]` assigns
+            /// an address or a pool. A default pool is one with `default = true`.
+            ipv4: Option<String> = value().named("pool").example("business")
+                .optional("the first default pool"),
+            /// The `[[pool]]` that supplies the IPv6 /64 for the link when no prefix or pool is assigned.
+            /// Without this key, a RADIUS subscriber gets a link prefix only if the Access-Accept asks for
+            /// one.
+            link: Option<String> = value().named("link_pool").example("business").optional("none"),
+            /// The `[[pool]]` that supplies the delegated IPv6 prefix when no prefix or pool is assigned.
+            /// Without this key, a RADIUS subscriber gets a delegated prefix only if the Access-Accept asks
+            /// for one.
+            delegated: Option<String> = value().named("delegated_pool").example("business").optional("none"),
+        }),
+        /// With `false`, no subscriber gets IPv4 addresses or routes, even if RADIUS assigns them.
+        ipv4: bool = value().default(true),
+        /// With `false`, no subscriber gets IPv6 prefixes or routes, even if RADIUS assigns them.
+        ipv6: bool = value().default(true),
+        /// What happens when a user who is online on any node logs in again. `allow`: both sessions stay.
+        /// `replace`: the old session ends. `refuse`: the new login is rejected. Two logins at the same
+        /// instant can both succeed, whatever the setting.
+        duplicate: Duplicate = value().default("allow"),
+        /// User names that are exempt from `duplicate`, at most 256.
+        shared_users: Vec<String> = list().example("guest").default(""),
+        /// Remove the first `@` and everything after it from the user name in Access-Requests. Accounting,
+        /// `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
+        strip_realm: bool = value().default(false),
+        /// The [realm of user names that have none](radius.md#default-realm). It is appended in Access-Requests, also
+        /// after `strip_realm`, and counts wherever a realm does. An MS-CHAPv2 response covers the user name, so
+        /// MS-CHAPv2 fails if `strip_realm` or `default_realm` changes the name.
+        default_realm: Option<String> = name::<253>().example("isp.example").optional("none"),
+        /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
+        /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
+        fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default(""),
+        /// Which [netmasks](fixed-addresses.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network to the
+        /// subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until two users are online
+        /// in it, and causes a warning. Framed-Route is not affected.
+        netmask_routes: Option<NetmaskRoutes> = value().optional("detected").since(13),
+    }
+}
+
+default_from_keys!(LoginConfig);
+
+/// The pools that are used if neither RADIUS nor the `[[user]]` names one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DefaultPools {
+    /// The pool for the IPv4 address.
+    pub ipv4: Option<String>,
+    /// The pool for the link's IPv6 /64.
+    pub link: Option<String>,
+    /// The pool for the delegated prefix.
+    pub delegated: Option<String>,
+}
+
+choices! {
+    /// The values of `[login] duplicate`.
+    pub enum Duplicate {
+        Allow = "allow",
+        Replace = "replace",
+        Refuse = "refuse",
+    }
+}
+
+choices! {
+    /// The values of `[login] netmask_routes`.
+    pub enum NetmaskRoutes {
+        All = "all",
+        Narrow = "narrow",
+        None = "none",
+    }
+}
+
+impl LoginConfig {
+    /// Returns the rule for duplicate logins of `user`. Letter case is ignored, as it is when sessions are
+    /// counted.
+    pub fn duplicate_of(&self, user: &str) -> Duplicate {
+        let mut shared = self.shared_users.iter();
+        let realm = self.default_realm.as_deref();
+        let user = without_realm(user.as_bytes(), realm);
+        match shared.any(|name| without_realm(name.as_bytes(), realm).eq_ignore_ascii_case(user)) {
+            true => Duplicate::Allow,
+            false => self.duplicate,
+        }
+    }
+
+    /// The part of a user name after its last `@`, or else the default realm.
+    pub fn realm_of<'a>(&'a self, name: &'a [u8]) -> Option<&'a [u8]> {
+        match name.iter().rposition(|byte| *byte == b'@') {
+            Some(at) => Some(&name[at + 1..]),
+            None if name.is_empty() => None,
+            None => self.default_realm.as_deref().map(str::as_bytes),
+        }
+    }
+
+    /// The User-Name of the Access-Request for a subscriber who logs in as `name`.
+    pub fn radius_name(&self, name: &[u8]) -> Vec<u8> {
+        let user = match name.iter().position(|byte| *byte == b'@') {
+            Some(at) if self.strip_realm => &name[..at],
+            Some(_) => return name.to_vec(),
+            None => name,
+        };
+        match &self.default_realm {
+            Some(realm) => [user, b"@", realm.as_bytes()].concat(),
+            None => user.to_vec(),
+        }
+    }
+}
+
+pub(crate) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
+    if !config.ipv4 && !config.ipv6 {
+        s.mistake(
+            "ipv4",
+            "ipv4 and ipv6 are both false, so no subscriber could get online",
+        );
+    }
+    if config.shared_users.len() > SHARED_USERS_MAX {
+        s.mistake("shared_users", format!("has more than {SHARED_USERS_MAX} names"));
+    }
+    if config.default_realm.iter().any(|realm| realm.contains('@')) {
+        s.mistake(
+            "default_realm",
+            "must not contain an @; write only the part after the @",
+        );
+    }
+}
+
+/// Every pool that is named must exist and have addresses of the right kind.
+pub(crate) fn check(config: &Config, reader: &Reader) {
+    let expect = |key: String, name: &Option<String>, list: &str, has: fn(&PoolConfig) -> bool| {
+        let Some(name) = name else { return };
+        match config.pool(name) {
+            None => reader.mistake(&key, format!("there is no [[pool]] named \"{name}\"")),
+            Some(pool) if !has(pool) => reader.mistake(&key, format!("the pool \"{name}\" has no {list}")),
+            Some(_) => {}
+        }
+    };
+    let has_ipv4 = |pool: &PoolConfig| !pool.prefixes.is_empty();
+    let lacs = config.lacs.iter().enumerate();
+    let lacs = lacs.map(|(index, lac)| (format!("lac[{index}]"), &lac.pools));
+    for (table, pools) in lacs.chain([("login".to_owned(), &config.login.pools)]) {
+        let key = |key: &str| format!("{table}.{key}");
+        expect(key("pool"), &pools.ipv4, "prefixes", has_ipv4);
+        expect(key("link_pool"), &pools.link, "link_prefixes", |pool| {
+            !pool.ipv6.link.is_empty()
+        });
+        expect(
+            key("delegated_pool"),
+            &pools.delegated,
+            "delegated_prefixes",
+            |pool| !pool.ipv6.delegated.is_empty(),
+        );
+    }
+    for (index, pool) in config.pools.iter().enumerate() {
+        expect(format!("pool[{index}].next"), &pool.next, "prefixes", has_ipv4);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::test_config;
+
+    #[test]
+    fn the_default_realm_counts_wherever_a_realm_does() {
+        let with = |login: &str, selector: &str| {
+            crate::test_config::with(&format!(
+                "[login]\ndefault_realm = 'Shop'\nduplicate = 'refuse'\nshared_users = ['ada@shop']\n{login}\n\
+             [[radius]]\naddress = '192.0.2.5'\nsecret = 'a long random secret'\n\
+             [[realm]]\nname = 'shop'\nradius = []\n\
+             [[forward]]\nname = 'f'\n{selector}\nendpoints = ['192.0.2.7']\n\
+             [[aggregate]]\nname = 'a'\nrealms = ['shop']\nrate_down = '1G'\n"
+            ))
+        };
+        let is_limited = |config: &crate::Config, user| {
+            let terms = crate::AggregateTerms {
+                user,
+                ..Default::default()
+            };
+            config.membership(&terms, |_| 1).numbers.contains(&1)
+        };
+        for selector in ["realms = ['shop']", "users = ['a*@shop']"] {
+            let config = with("", selector);
+            for (user, expected) in [
+                ("ada", true),
+                ("ada@shop", true),
+                ("ada@other", false),
+                ("", false),
+            ] {
+                let found = [
+                    config.radius_groups("any", user.as_bytes()).is_empty(),
+                    config.forward("any", Some(user.as_bytes())).is_some(),
+                    config.login.duplicate_of(user) == super::Duplicate::Allow,
+                    is_limited(&config, user.as_bytes()),
+                ];
+                assert_eq!(found, [expected; 4], "{user}");
+            }
+        }
+        assert!(is_limited(
+            &with("strip_realm = true", "realms = ['x']"),
+            b"ada@other"
+        ));
+    }
+
+    #[test]
+    fn realms_are_stripped_and_appended() {
+        for (keys, expected) in [
+            ("", ["ada", "ada@a@b"]),
+            ("strip_realm = true", ["ada", "ada"]),
+            ("default_realm = \"isp\"", ["ada@isp", "ada@a@b"]),
+            (
+                "strip_realm = true\ndefault_realm = \"isp\"",
+                ["ada@isp", "ada@isp"],
+            ),
+        ] {
+            let login = test_config::with(&format!("[login]\n{keys}\n")).login;
+            let names = ["ada", "ada@a@b"].map(|name| login.radius_name(name.as_bytes()));
+            assert_eq!(names, expected.map(str::as_bytes), "{keys}");
+        }
+    }
+
+    #[test]
+    fn errors_name_their_cause() {
+        for (keys, expected) in [
+            ("pool = \"q\"", "there is no [[pool]] named \"q\""),
+            (
+                "[login]\nlink_pool = \"p\"",
+                "the pool \"p\" has no link_prefixes",
+            ),
+            (
+                "[login]\nipv4 = false\nipv6 = false",
+                "no subscriber could get online",
+            ),
+            ("[login]\ndefault_realm = \"@isp\"", "must not contain an @"),
+            (
+                "[[pool]]\nname = \"q\"\nprefixes = [\"10.0.0.0/24\"]\nnext = \"r\"",
+                "named \"r\"",
+            ),
+        ] {
+            let error = test_config::parse(keys).expect_err(keys).to_string();
+            assert!(error.contains(expected), "{keys}: {error}");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! `[protect]`: the networks that subscribers must not reach, and the exceptions.
+
+use holdfast_dataplane::filter::{Action, Direction, Rule};
+use ipnet::IpNet;
+
+use crate::keys::{default_from_keys, list, section};
+use crate::load::read::Section;
+use crate::model::Config;
+
+/// The maximum number of entries in `networks`.
+const NETWORKS_MAX: usize = 1_024;
+/// The maximum number of exceptions. Each packet to a protected address may be compared with all of them.
+const OPEN_MAX: usize = 256;
+
+section! {
+    /// `[protect]`
+    pub struct ProtectConfig {
+        /// Further addresses and prefixes that subscribers must not reach, at most 1,024.
+        networks: Vec<IpNet> = list().example("10.99.0.0/16").default(""),
+        /// Exceptions that let subscribers reach protected addresses, written as [filter
+        /// rules](filters.md#rules); at most 256.
+        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default(""),
+    }
+}
+
+default_from_keys!(ProtectConfig);
+
+pub(crate) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig, s: &Section<'_>) {
+    for (key, length, most) in [
+        ("networks", networks.len(), NETWORKS_MAX),
+        ("open", open.len(), OPEN_MAX),
+    ] {
+        if length > most {
+            s.mistake(key, format!("has {length} entries; the limit is {most}"));
+        }
+    }
+    let is_open = |rule: &Rule| rule.action == Action::Permit && rule.direction != Some(Direction::Out);
+    if !open.iter().all(is_open) {
+        s.mistake(
+            "open",
+            "must contain only permit rules for traffic from subscribers, such as \"permit in tcp from any \
+             to 192.0.2.7 443\"",
+        );
+    }
+}
+
+impl Config {
+    /// Returns the rules for traffic that subscribers may send to protected addresses: pings to the gateways,
+    /// access to portals, and `[protect] open`.
+    pub fn open_to_subscribers(&self) -> Vec<Rule> {
+        let gateways = self.ipv4_pools().map(|pool| {
+            let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);
+            rule.parse().expect("a rule as the manual has them")
+        });
+        let portals = self.filters.iter().flat_map(|filter| filter.to_portal());
+        gateways
+            .chain(portals)
+            .chain(self.protect.open.iter().cloned())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_config;
+
+    #[test]
+    fn gateways_and_portals_are_open_without_a_word() {
+        let garden = "[[filter]]\nname = \"garden\"\nportal = \"http://192.0.2.80/\"\nrules = [\"permit both udp from any to 192.0.2.53 53\", \
+                      \"permit both tcp from any to 192.0.2.80 80,443\", \"permit in icmp from any to any\"]\n\
+                      [[filter]]\nname = \"other\"\nrules = [\"permit in tcp from any to 192.0.2.9 22\"]\n\
+                      [protect]\nnetworks = [\"10.99.0.0/16\"]\nopen = [\"permit in tcp from any to 10.99.0.7 443\"]\n";
+        let config = test_config::with(garden);
+        let expected = [
+            "permit in icmp from any to 100.64.0.1 icmptypes 8",
+            "permit both udp from any to 192.0.2.53 53",
+            "permit both tcp from any to 192.0.2.80 80,443",
+            "permit in tcp from any to 192.0.2.80 80",
+            "permit in tcp from any to 10.99.0.7 443",
+        ];
+        let expected = expected.map(|rule| rule.parse::<Rule>().expect("a rule"));
+        assert_eq!(config.open_to_subscribers(), expected);
+        assert_eq!(config.protect.networks.len(), 1);
+    }
+
+    #[test]
+    fn what_opens_nothing_is_a_mistake() {
+        for rule in [
+            "deny in ip from any to 10.99.0.7",
+            "permit out ip from 10.99.0.7 to any",
+        ] {
+            let error = test_config::parse(&format!("[protect]\nopen = [\"{rule}\"]\n")).expect_err(rule);
+            assert!(
+                error.to_string().contains("must contain only permit rules"),
+                "{error}"
+            );
+        }
+    }
+}

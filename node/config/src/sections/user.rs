@@ -1,0 +1,49 @@
+//! `[[user]]`: local users, which Holdfast authenticates without RADIUS. `UserPrefixes` has the IPv6 keys.
+
+use std::net::Ipv4Addr;
+
+use holdfast_lns::subscriber_profile::Route;
+
+use super::ipv6_prefixes;
+use crate::keys::{combined, list, name, number, secret, section, value};
+use crate::load::read::Section;
+use crate::{Mppe, Secret, UserPrefixes};
+
+section! {
+    /// `[[user]]`
+    pub struct UserConfig {
+        /// The unique PPP user name. Letter case is ignored, unless two users differ only in case.
+        name: String = name::<253>().example("ada@isp.example").required(),
+        /// The user's password in cleartext, which CHAP requires.
+        password: Secret = secret("password_file", "ada", "password").example("a long password")
+            .required_or(Secret::new("")),
+        /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session;
+        /// with the default `[ppp] address_conflict`, a new login replaces the old session.
+        address: Option<Ipv4Addr> = value().example("203.0.113.7").optional("from the pool"),
+        /// The `[[pool]]` that supplies this user's address.
+        pool: Option<String> = value().example("standard").optional("as in `[[lac]]` or `[login]`"),
+        /// Maximum number of concurrent sessions of this user.
+        max_sessions: Option<u32> = number(1..=1_000_000).optional("none"),
+        /// The `[[policy]]` for this user's sessions.
+        policy: Option<String> = value().example("fibre").optional("none"),
+        /// Networks routed to this user, at most 64, each optionally followed by a space and a metric
+        /// (default 1). If two sessions have the same network, the session with the lower metric gets the
+        /// traffic.
+        routes: Vec<Route> = list().example("203.0.113.16/28 1").default(""),
+        /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
+        mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
+        /// Whether the user gets IPv4.
+        ipv4: bool = value().default(true),
+        /// The IPv6 settings of the user.
+        ipv6: UserPrefixes = combined(UserPrefixes::keys(), ipv6_prefixes::user),
+    }
+}
+
+pub(crate) fn user_rules(user: &mut UserConfig, s: &Section<'_>) {
+    if !user.ipv4 && !user.ipv6.enabled {
+        s.mistake(
+            "ipv4",
+            "ipv4 and ipv6 are both false, so the user would get no address",
+        );
+    }
+}

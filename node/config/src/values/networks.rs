@@ -1,0 +1,299 @@
+//! Addresses and routes that must not be assigned to a subscriber: the node's own addresses, and reserved
+//! ranges.
+//!
+//! A route to the node's L2TP address would send the tunnels into themselves. A loopback route or a default
+//! route would capture the host's own traffic. Assignments from the configuration and from RADIUS are
+//! therefore checked here before they are used.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::LazyLock;
+
+use holdfast_lns::rows::netmask;
+use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Route};
+use ipnet::{IpNet, Ipv4Net};
+
+use crate::{Config, NetmaskRoutes};
+
+mod index;
+
+pub use index::NetIndex;
+
+/// The maximum number of routes of one session.
+pub const ROUTES_MAX: usize = 64;
+
+/// The cluster-wide limit on fixed networks outside the pools and blocks. It allows an address, two prefixes
+/// and a route for every session. Each is a route in every node's kernel and in the routers. At the limit, a
+/// login that needs another is rejected.
+pub const OUTSIDE_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
+
+/// The special-purpose ranges that no internet host may use (RFC 6890), each with its description.
+const NOBODYS: [(&str, &str); 10] = [
+    ("0.0.0.0/8", "the reserved range 0.0.0.0/8"),
+    ("127.0.0.0/8", "the loopback range"),
+    ("169.254.0.0/16", "the link-local range"),
+    ("224.0.0.0/4", "the multicast range"),
+    ("240.0.0.0/4", "a reserved range"),
+    ("::/127", "the unspecified and loopback addresses"),
+    ("::ffff:0:0/96", "the IPv4-mapped range"),
+    ("fe80::/10", "the link-local range"),
+    ("ff00::/8", "the multicast range"),
+    ("fec0::/10", "a reserved range"),
+];
+
+/// If a network contains several infrastructure addresses, at most this many are compared to choose the one
+/// that the error names.
+const CANDIDATES_MAX: usize = 64;
+
+/// The addresses of this node, the other members and the routers. Each has its insertion order and a
+/// description for error messages.
+#[derive(Clone, Debug, Default)]
+pub struct Own(BTreeMap<IpAddr, (usize, String)>);
+
+/// Why an address or route from RADIUS or the configuration cannot be assigned to a subscriber.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Misfit {
+    /// An address, prefix or route is not allowed.
+    #[error("cannot assign {net} to the subscriber: {why}")]
+    Network {
+        /// The rejected network.
+        net: IpNet,
+        /// The reason, for the error message.
+        why: String,
+    },
+    /// The subscriber has more than [`ROUTES_MAX`] routes.
+    #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
+    Routes(usize),
+    /// [`OUTSIDE_MAX`] is reached.
+    #[error(
+        "{OUTSIDE_MAX} fixed networks are routed one by one, which is the limit; list their blocks in [login] fixed_blocks"
+    )]
+    Outside,
+}
+
+impl Own {
+    /// Collects the addresses from the configuration, including the pools' gateways.
+    pub fn of(config: &Config) -> Self {
+        let mut own = Self::but_gateways(config);
+        for pool in &config.pools {
+            let text = format!("the gateway of the pool \"{}\"", pool.name);
+            own = own.and(pool.gateway.into(), &text);
+        }
+        own
+    }
+
+    /// Collects the addresses that must be outside all pools. That excludes the gateways.
+    pub fn but_gateways(config: &Config) -> Self {
+        let mut own = BTreeMap::new();
+        let mut note = |address: IpAddr, what: String| {
+            if !address.is_unspecified() {
+                let rank = own.len();
+                own.entry(address).or_insert((rank, what));
+            }
+        };
+        for listen in &config.node.listen {
+            note(listen.ip(), "this node's address in node.listen".to_owned());
+        }
+        if let Some(anycast) = &config.anycast {
+            for address in &anycast.addresses {
+                note(*address, "the anycast address".to_owned());
+            }
+            for address in &anycast.neighbours {
+                note(*address, "a router in anycast.neighbours".to_owned());
+            }
+        }
+        if let Some(cluster) = &config.cluster {
+            note(
+                cluster.listen.ip(),
+                "this node's address in cluster.listen".to_owned(),
+            );
+        }
+        for member in &config.members {
+            if let Some(ip) = member.address.ip() {
+                note(ip, format!("the address of member {}", member.id));
+            }
+        }
+        Self(own)
+    }
+
+    /// Adds an address, such as that of the subscriber's LAC. `what` describes it.
+    pub fn and(mut self, address: IpAddr, what: &str) -> Self {
+        let rank = self.0.len();
+        self.0.entry(address).or_insert_with(|| (rank, what.to_owned()));
+        self
+    }
+
+    /// Returns the earliest added address within `net`, and its description.
+    pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
+        let within = self.0.range(net.network()..=net.broadcast());
+        let (address, (_, what)) = within.take(CANDIDATES_MAX).min_by_key(|(_, (rank, _))| *rank)?;
+        Some((*address, what))
+    }
+
+    /// Returns the reason why `net` cannot be assigned to a subscriber, or `None` if it can.
+    pub fn forbids(&self, net: &IpNet) -> Option<String> {
+        if net.prefix_len() == 0 {
+            return Some("it is the default route".to_owned());
+        }
+        if let Some((address, what)) = self.within(net) {
+            return Some(match net.addr() == address && is_host(net) {
+                true => format!("it is {what}"),
+                false => format!("it contains {address}, {what}"),
+            });
+        }
+        nobodys(net).map(|name| format!("it overlaps {name}"))
+    }
+}
+
+/// Returns the description of a reserved range that `net` overlaps, if any.
+pub fn nobodys(net: &IpNet) -> Option<&'static str> {
+    static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| nobodys_all().collect());
+    let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
+    PARSED.iter().position(overlaps).map(|at| NOBODYS[at].1)
+}
+
+/// Returns all reserved ranges.
+pub fn nobodys_all() -> impl Iterator<Item = IpNet> {
+    let parse = |net: &str| net.parse().expect("the table of them is well formed");
+    NOBODYS.iter().map(move |(net, _)| parse(net))
+}
+
+/// Checks a subscriber's fixed addresses and routes against the infrastructure addresses and the reserved
+/// ranges.
+///
+/// # Errors
+/// The profile has too many routes, or one of its networks is not allowed.
+pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
+    if profile.routes.len() > ROUTES_MAX {
+        return Err(Misfit::Routes(profile.routes.len()));
+    }
+    fixed(profile).try_for_each(|net| {
+        own.forbids(&net)
+            .map_or(Ok(()), |why| Err(Misfit::Network { net, why }))
+    })
+}
+
+/// The fixed address, prefixes and routes of a profile.
+pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
+    let address = match profile.ipv4 {
+        Some(Assignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
+        Some(Assignment::Pool(_)) | None => None,
+    };
+    let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
+    let prefixes = prefixes.into_iter().flatten().filter_map(|prefix| match prefix {
+        PrefixAssignment::Fixed(net) => Some(IpNet::V6(*net)),
+        PrefixAssignment::Pool(_) => None,
+    });
+    let routes = profile.routes.iter().map(|Route { net, .. }| *net);
+    address.into_iter().chain(prefixes).chain(routes)
+}
+
+/// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
+/// contains a fixed block or an infrastructure address, because all subscribers share such a network.
+/// `[login] netmask_routes` may exclude further networks.
+pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
+    let net = IpNet::V4(network);
+    let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
+    let is_shared = config.networks().iter().any(overlaps)
+        || config.login.fixed_blocks.iter().any(|block| net.contains(block));
+    let is_wanted = match config.login.netmask_routes {
+        Some(NetmaskRoutes::All) | None => true,
+        Some(NetmaskRoutes::Narrow) => !netmask::is_wide(network),
+        Some(NetmaskRoutes::None) => false,
+    };
+    (is_wanted && !is_shared && own.forbids(&net).is_none()).then_some(Route { net, metric: 0 })
+}
+
+fn is_host(net: &IpNet) -> bool {
+    net.prefix_len() == net.max_prefix_len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own() -> Own {
+        Own::default()
+            .and([192, 0, 2, 1].into(), "the anycast address")
+            .and("2001:db8::1".parse().expect("an address"), "the anycast address")
+    }
+
+    fn with_route(net: &str) -> Profile {
+        let net = net.parse().expect("a network");
+        Profile {
+            routes: vec![Route { net, metric: 1 }],
+            ..Profile::default()
+        }
+    }
+
+    #[test]
+    fn nobody_gets_what_is_ours_or_nobodys() {
+        for (net, why) in [
+            ("192.0.2.0/24", "it contains 192.0.2.1, the anycast address"),
+            ("192.0.2.1/32", "it is the anycast address"),
+            ("128.0.0.0/1", "it contains 192.0.2.1, the anycast address"),
+            ("0.0.0.0/0", "it is the default route"),
+            ("::/0", "it is the default route"),
+            ("0.0.0.0/1", "it overlaps the reserved range 0.0.0.0/8"),
+            ("127.0.0.1/32", "it overlaps the loopback range"),
+            ("169.254.7.0/24", "it overlaps the link-local range"),
+            ("239.1.0.0/16", "it overlaps the multicast range"),
+            ("255.255.255.255/32", "it overlaps a reserved range"),
+            ("2001:db8::/32", "it contains 2001:db8::1, the anycast address"),
+            ("::1/128", "it overlaps the unspecified and loopback addresses"),
+            ("fe80::/64", "it overlaps the link-local range"),
+            ("ff02::/16", "it overlaps the multicast range"),
+        ] {
+            let error = check(&with_route(net), &own()).expect_err(net);
+            assert_eq!(
+                error.to_string(),
+                format!("cannot assign {net} to the subscriber: {why}")
+            );
+        }
+        for net in ["192.0.2.2/32", "198.51.100.0/24", "10.0.0.0/8", "2001:db8:1::/48"] {
+            assert_eq!(check(&with_route(net), &own()), Ok(()), "{net}");
+        }
+    }
+
+    #[test]
+    fn addresses_and_prefixes_are_looked_at_too() {
+        let address = Profile {
+            ipv4: Some(Assignment::Fixed([192, 0, 2, 1].into())),
+            ..Profile::default()
+        };
+        assert!(check(&address, &own()).is_err());
+        let prefix = PrefixAssignment::Fixed("2001:db8::/56".parse().expect("a prefix"));
+        let prefix = Profile {
+            delegated_prefix: Some(prefix),
+            ..Profile::default()
+        };
+        assert!(check(&prefix, &own()).is_err());
+        let routes = vec![with_route("198.51.100.0/24").routes[0]; ROUTES_MAX + 1];
+        let many = Profile {
+            routes,
+            ..Profile::default()
+        };
+        assert_eq!(check(&many, &own()), Err(Misfit::Routes(ROUTES_MAX + 1)));
+    }
+
+    #[test]
+    fn the_netmask_of_a_pool_is_no_route() {
+        let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
+        let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
+        config.login.fixed_blocks = vec!["198.51.100.0/24".parse().expect("a network")];
+        let route = |net: &str| route_of_netmask(&config, &own(), net.parse().expect("a network"));
+        assert_eq!(route("100.64.3.0/24"), None, "of a pool");
+        assert_eq!(route("100.0.0.0/8"), None, "around a pool");
+        assert_eq!(route("198.51.100.0/24"), None, "of a block");
+        assert_eq!(route("192.0.2.0/24"), None, "with an address of ours");
+        let net = "198.51.100.8/29".parse().expect("a network");
+        assert_eq!(route("198.51.100.8/29"), Some(Route { net, metric: 0 }));
+    }
+
+    #[test]
+    fn the_table_of_what_is_nobodys_parses() {
+        for (net, _) in NOBODYS {
+            assert!(net.parse::<IpNet>().is_ok(), "{net}");
+        }
+    }
+}

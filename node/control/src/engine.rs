@@ -1,0 +1,42 @@
+//! The decisions of the control plane: admission, relaying, authentication, addresses, dialling, and what may be sent
+//! when.
+//!
+//! A [`ShardEngine`], and a [`TunnelEngine`] or [`SessionEngine`] for each tunnel and session, wrap the state machines
+//! of `lns`. An engine takes one input at a time and leaves [`Output`]s in its [`ShardContext`], which the caller
+//! drains after each input. Proposals for the session table and frames for other members go into queues.
+//!
+//! Nothing here has a socket, a task or a source of entropy, and the time comes from a [`Clock`]. The actors in
+//! [`crate::actors`] and the simulation therefore run the same code.
+
+pub mod accept;
+mod called_numbers;
+mod context;
+mod dialler;
+mod ipsec;
+pub mod lcp_terminate;
+pub mod login;
+mod output;
+mod owner_relay;
+pub mod pseudowires;
+mod restore_pacing;
+mod ride_through;
+mod session;
+pub mod session_commands;
+mod setup_pacing;
+mod shard;
+pub mod sites;
+mod stale_packets;
+mod state;
+pub mod supervision;
+pub mod trace_events;
+mod tunnel;
+mod v3;
+
+pub use context::{ShardContext, TimerKey};
+pub use dialler::handle_lookup;
+pub use login::authentication::token as radius_token;
+pub use output::{Mail, Output};
+pub use session::{SessionEngine, SessionInput};
+pub use shard::{Restore, ShardEngine, restore_tunnels};
+pub use state::{Clock, Gate, SharedState, Subscribers, Surroundings, admission_limits};
+pub use tunnel::{TunnelEngine, TunnelInput};

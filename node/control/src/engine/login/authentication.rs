@@ -1,0 +1,250 @@
+//! Authenticates a subscriber: at once against the local users, or through RADIUS, whose answer comes later.
+
+use std::sync::Weak;
+
+use holdfast_aaa::radius::attribute_results::Outcome;
+use holdfast_aaa::radius::client::{Ask, Purpose};
+use holdfast_aaa::radius::packet::Packet;
+use holdfast_aaa::radius::reply::{self, Asked, Decision, Refusal};
+use holdfast_aaa::radius::request::{Content, NasIdentity, SessionFacts, Unaskable};
+use holdfast_aaa::radius::service::Context;
+use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_config::LocalUse;
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_lns::reason;
+use holdfast_lns::session::{Denial, Grant};
+use holdfast_lns::subscriber_profile::{Assignment, Profile};
+use holdfast_planted_bugs::{Bug, first_value, is_planted};
+use holdfast_ppp::{AuthRequest, Credential};
+use holdfast_protocol::SessionIds;
+use holdfast_runtime::messages::{Answered, SessionOrder, ShardInput};
+use holdfast_runtime::radius_sockets::{Answer, NoAnswer};
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::names;
+use tracing::span::EnteredSpan;
+
+use super::{authorization, ignored_attributes};
+use crate::engine::{Output, ShardContext, SharedState};
+
+/// The message for a rejected subscriber if the server has sent none.
+const FAILED: &[u8] = b"Authentication failed";
+const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
+
+/// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
+/// The RADIUS reply reaches the session as [`SessionOrder::Judged`], unless `wanted` is dropped first. Log
+/// lines go into `span`.
+pub fn begin(
+    shard: &ShardContext,
+    ids: SessionIds,
+    (question, wanted): (u64, Weak<()>),
+    row: &SessionRow,
+    request: Box<AuthRequest>,
+    span: impl Fn() -> EnteredSpan,
+) -> Option<Result<Grant, Denial>> {
+    let shared = &*shard.shared;
+    let config = shared.config.load();
+    let tunnel = shared.directory.tunnel(ids.0);
+    let profile = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
+    let groups = config.radius_groups(profile, &request.name);
+    let comes_first =
+        config.aaa.local == LocalUse::First && shared.subscribers.users.load().knows(&request.name);
+    if groups.is_empty() || comes_first {
+        return Some(authorization::decide(shared, ids, &request, span));
+    }
+    let facts = SessionFacts {
+        tunnel: ids.0,
+        row,
+        lac: tunnel.as_ref().map(|tunnel| tunnel.peer),
+        local: tunnel.as_ref().and_then(|tunnel| tunnel.local),
+        lac_name: tunnel.as_ref().map_or(&[], |tunnel| &tunnel.host_name),
+        own_name: &config.node.host_name,
+    };
+    let renamed = AuthRequest {
+        name: config.login.radius_name(&request.name),
+        credential: request.credential.clone(),
+    };
+    let content = match Content::access(&renamed, &NasIdentity::of(&config), &facts) {
+        Ok(content) => content,
+        Err(unaskable) => return Some(Err(not_asked(shared, unaskable))),
+    };
+    let ask = Ask {
+        token: token(ids),
+        groups: groups.iter().map(|group| group.as_str().into()).collect(),
+        purpose: Purpose::Access,
+        content,
+        patience: config.aaa.patience,
+        wanted: Some(wanted),
+        lac: tunnel.as_ref().map(|tunnel| tunnel.peer.ip()),
+    };
+    let inbox = shared.shard_of(ids.0).clone();
+    let taker = move |answer| {
+        let answered = Answered {
+            question,
+            request,
+            answer,
+        };
+        inbox.send(ShardInput::Session {
+            tunnel: ids.0,
+            session: ids.1,
+            order: SessionOrder::Judged(Box::new(answered)),
+        });
+    };
+    shard.emit(Output::AskRadius(Box::new(ask), Box::new(taker)));
+    None
+}
+
+/// Turns the RADIUS answer for a pending login into a decision.
+pub fn finish(
+    shared: &SharedState,
+    ids: SessionIds,
+    answered: &Answered,
+    span: impl Fn() -> EnteredSpan,
+) -> Result<Grant, Denial> {
+    let request = &answered.request;
+    match &answered.answer {
+        Answer::Reply {
+            group,
+            server,
+            octets,
+        } => on_reply(shared, ids, request, (group, server), octets, span),
+        Answer::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
+            authorization::decide(shared, ids, request, span).map_err(|denial| match denial.reason.why() {
+                // The user may exist in RADIUS, so report the missing reply as the cause.
+                Why::UnknownUser => Denial {
+                    reason: no_answer(*why),
+                    ..denial
+                },
+                _ => denial,
+            })
+        }
+        Answer::None(why) => Err(unavailable(shared, *why)),
+    }
+}
+
+fn on_reply(
+    shared: &SharedState,
+    ids: SessionIds,
+    request: &AuthRequest,
+    (group, server): (&str, &str),
+    octets: &[u8],
+    span: impl Fn() -> EnteredSpan,
+) -> Result<Grant, Denial> {
+    let cached = is_planted(Bug::AcceptRemembered).then(|| first_value(&request.name, octets));
+    let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
+    let user = names::text(&request.name);
+    let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
+    let asked = Asked {
+        name: &request.name,
+        user: &user,
+        ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
+        group,
+        passes_on: config.aaa.forward,
+        context: Context {
+            policies: &policies,
+            settings: &config.aaa.attributes,
+            time: shared.wall_time(),
+        },
+    };
+    let reading = reply::read(&packet, &asked);
+    if reading
+        .findings
+        .iter()
+        .any(|finding| finding.outcome != Outcome::Applied)
+    {
+        let _span = span();
+        ignored_attributes::report(shared, &reading.findings, &request.name, server);
+    }
+    match reading.decision {
+        Decision::Accept(profile) if !profile.next.is_empty() => Ok(Grant::elsewhere(*profile)),
+        Decision::Accept(profile) => authorization::grant(shared, ids, &request.name, *profile, span),
+        Decision::Refuse(_) if is_planted(Bug::RejectIgnored) => {
+            let profile = Profile {
+                ipv4: Some(Assignment::Pool(None)),
+                ..Profile::default()
+            };
+            authorization::grant(shared, ids, &request.name, profile, span)
+        }
+        Decision::Refuse(refusal) => Err(refused(shared, &packet, refusal)),
+        Decision::Unusable(why) => {
+            shared.metrics.count(Counter::RadiusUnusable);
+            let why = format!("{server}: {why}; correct the reply, or see [aaa] ignore_attributes");
+            Err(Denial::new(FAILED, Why::RadiusUnusable, why))
+        }
+        Decision::UnknownName(unknown, why) => {
+            ignored_attributes::count_unknown_name(shared, &unknown.0);
+            Err(Denial::new("Service not available", Why::Misconfigured, why))
+        }
+    }
+}
+
+fn refused(shared: &SharedState, reply: &Packet<'_>, refusal: Refusal) -> Denial {
+    shared.metrics.count(Counter::AuthRejected);
+    let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
+    let cause = reply
+        .first(attribute::ERROR_CAUSE)
+        .and_then(|cause| cause.u32().ok());
+    let codes = [
+        refusal.ms_chap_error.map(ms_chap_error),
+        cause.map(|cause| format!("Error-Cause {cause}")),
+    ];
+    let reason = reason::of(Why::RadiusRefused, reason::joined(said, ": "));
+    let reason = codes
+        .iter()
+        .flatten()
+        .fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
+    Denial {
+        message: if refusal.message.is_empty() {
+            FAILED.to_vec()
+        } else {
+            refusal.message
+        },
+        ms_chap_error: refusal.ms_chap_error,
+        is_temporary: false,
+        reason,
+    }
+}
+
+/// Describes an MS-CHAP error code (RFC 2759 §6).
+fn ms_chap_error(code: u16) -> String {
+    let meaning = match code {
+        646 => " (restricted logon hours)",
+        647 => " (account disabled)",
+        648 => " (password expired)",
+        649 => " (no dial-in permission)",
+        691 => " (authentication failure)",
+        _ => "",
+    };
+    format!("MS-CHAP error {code}{meaning}")
+}
+
+fn not_asked(shared: &SharedState, why: Unaskable) -> Denial {
+    shared.metrics.count(Counter::AuthRejected);
+    Denial::new(
+        FAILED,
+        Why::Misconfigured,
+        format!("cannot build the Access-Request: {why}"),
+    )
+}
+
+fn unavailable(shared: &SharedState, why: NoAnswer) -> Denial {
+    shared.metrics.count(Counter::AuthUnavailable);
+    Denial {
+        message: UNAVAILABLE.to_vec(),
+        ms_chap_error: None,
+        is_temporary: true,
+        reason: no_answer(why),
+    }
+}
+
+fn no_answer(why: NoAnswer) -> Reason {
+    let detail = match why {
+        NoAnswer::Silence => String::new(),
+        why => why.to_string(),
+    };
+    reason::of(Why::RadiusSilent, detail)
+}
+
+/// The RADIUS client's token for a session's Access-Request. Other requests have higher tokens.
+pub fn token((tunnel, session): SessionIds) -> u64 {
+    u64::from(tunnel.get()) << 16 | u64::from(session.get())
+}

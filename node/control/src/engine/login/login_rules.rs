@@ -1,0 +1,60 @@
+//! Applies `[login]` to a subscriber who was accepted: default pools, address families, and one session per user.
+
+use holdfast_aaa::{Rejection, login_defaults};
+use holdfast_cluster::commands::SessionKey;
+use holdfast_cluster::records::Why;
+use holdfast_config::Duplicate;
+use holdfast_lns::session::Denial;
+use holdfast_lns::subscriber_profile::Profile;
+use holdfast_protocol::SessionIds;
+use holdfast_telemetry::metrics::Counter;
+
+use super::profile_checks;
+use crate::engine::SharedState;
+
+/// Completes the profile, and returns the user's earlier session if this login replaces it.
+///
+/// # Errors
+/// The subscriber would have no address, or is online already and may not log in twice.
+pub fn admit(
+    shared: &SharedState,
+    ids: SessionIds,
+    name: &[u8],
+    profile: &mut Profile,
+) -> Result<Option<SessionKey>, Denial> {
+    let config = shared.config.load();
+    let tunnel = shared.directory.tunnel(ids.0);
+    let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
+    login_defaults::complete(&config, lac, profile).map_err(|error| {
+        shared.metrics.count(Counter::PoolExhausted);
+        Denial::new("No address available", Why::Misconfigured, error.to_string())
+    })?;
+    match config.login.duplicate_of(&profile.user) {
+        Duplicate::Allow => Ok(None),
+        Duplicate::Replace => {
+            let users = shared.subscribers.users.load();
+            let spellings = users.same_user().spellings(name);
+            let mut earlier = spellings
+                .iter()
+                .flat_map(|name| shared.directory.latest_of_user(name, ids));
+            let earlier = earlier.find(|(_, facts)| {
+                let is_same = |user| users.same_user().matches(user, name);
+                facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)
+            });
+            Ok(earlier.map(|((tunnel, session), facts)| SessionKey {
+                // The session table compares names byte by byte.
+                any_user: facts.row.user() != Some(name),
+                ..SessionKey::new(tunnel, session)
+            }))
+        }
+        Duplicate::Refuse => match profile_checks::other_sessions(shared, ids, name) {
+            0 => Ok(None),
+            open => {
+                let rejection = Rejection::TooManySessions { open, limit: 1 };
+                profile_checks::count_rejection(shared, &rejection);
+                let detail = "this user is already online, and [login] duplicate is \"refuse\"";
+                Err(Denial::new(rejection.message(), Why::TooManySessions, detail))
+            }
+        },
+    }
+}

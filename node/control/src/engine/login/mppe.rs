@@ -1,0 +1,55 @@
+//! Decides whether a session uses MPPE, from its `[[lac]]`, its user and RADIUS.
+
+use holdfast_cluster::limits::MPPE_FROM;
+use holdfast_cluster::records::Why;
+use holdfast_lns::rows::mppe::{WITHOUT_KEYS, lacks_keys};
+use holdfast_lns::session::Denial;
+use holdfast_lns::subscriber_profile::Profile;
+use holdfast_ppp::mppe::Mode;
+use holdfast_protocol::TunnelId;
+
+use crate::engine::SharedState;
+
+/// The stricter mode of the profile that the tunnel was opened with and of the one that matches its LAC now.
+pub(crate) fn of_lac(shared: &SharedState, tunnel: TunnelId) -> Mode {
+    let config = shared.config.load();
+    let Some(facts) = shared.directory.tunnel(tunnel) else {
+        return Mode::Off;
+    };
+    let opened_with = config.lac_named(&facts.profile);
+    let lacs = opened_with
+        .into_iter()
+        .chain(config.lac(&facts.host_name, facts.peer.ip()));
+    lacs.map(|lac| lac.mppe.mode()).max().unwrap_or_default()
+}
+
+/// Sets the mode of a subscriber's profile. A `[[user]]` overrides the LAC, while RADIUS can only be stricter.
+pub(crate) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profile) -> Result<(), Denial> {
+    let is_local = profile.identity.server_group.is_empty();
+    let mode = match profile.mppe {
+        Some(mode) if is_local => mode,
+        mode => of_lac(shared, tunnel).max(mode.unwrap_or_default()),
+    };
+    if mode == Mode::Required && lacks_keys(profile) {
+        return Err(Denial::new(
+            "Service not available",
+            Why::RadiusUnusable,
+            WITHOUT_KEYS,
+        ));
+    }
+    profile.mppe = Some(supported(shared, mode)?);
+    Ok(())
+}
+
+/// Returns the mode that the cluster can enforce. A member of an older release would send the session's
+/// packets in clear text.
+pub(crate) fn supported(shared: &SharedState, mode: Mode) -> Result<Mode, Denial> {
+    match mode {
+        mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),
+        Mode::Required => {
+            let detail = "MPPE is required, but needs session table version 10; upgrade all members";
+            Err(Denial::new("Service not available", Why::Misconfigured, detail))
+        }
+        _ => Ok(Mode::Off),
+    }
+}

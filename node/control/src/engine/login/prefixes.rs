@@ -1,0 +1,163 @@
+//! Assigns IPv6 prefixes to a subscriber, as [`super::authorization`] assigns the IPv4 address.
+
+use std::sync::PoisonError;
+
+use holdfast_aaa::address_conflict::{Claim, Displaced};
+use holdfast_aaa::prefixes::{Pair, PrefixError, Use};
+use holdfast_config::unfit_prefix;
+use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::ipv6;
+use holdfast_lns::rows::grant_row;
+use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile};
+use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::{names, throttled};
+use ipnet::Ipv6Net;
+use tracing::span::EnteredSpan;
+
+use super::authorization;
+use crate::engine::SharedState;
+
+const LOG_TARGET: &str = "holdfast::actors::prefixes";
+
+/// The IPv6 prefixes that a login gets.
+#[derive(Debug, Default)]
+pub struct Assigned {
+    /// The link prefix and the delegated one.
+    pub pair: Pair,
+    /// The session that the login replaces, for its address or for a prefix.
+    pub displaced: Option<Displaced>,
+    /// Why a fixed prefix is missing, if another session has or had it.
+    pub conflict: Option<PrefixError>,
+}
+
+/// Assigns a session's prefixes. If a prefix is not available, the subscriber goes without it and keeps IPv4.
+/// `displaced` is the session that the login replaces for its IPv4 address.
+pub fn assign(
+    shared: &SharedState,
+    claim: Claim<'_>,
+    displaced: Option<Displaced>,
+    profile: &Profile,
+    span: impl Fn() -> EnteredSpan,
+) -> Assigned {
+    let mut assigned = Assigned {
+        displaced,
+        ..Assigned::default()
+    };
+    let without = |why: &str| {
+        let _span = span();
+        let (user, why) = (names::printable(claim.user), names::printable(why));
+        shared.metrics.count(Counter::PrefixExhausted);
+        throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
+    };
+    for (purpose, wish) in [
+        (Use::Delegated, &profile.delegated_prefix),
+        (Use::Link, &profile.link_prefix),
+    ] {
+        let Some(wish) = wish else { continue };
+        if let PrefixAssignment::Fixed(prefix) = wish
+            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == Use::Link)
+        {
+            without(&why);
+            continue;
+        }
+        match reserve(shared, claim, purpose, wish, &mut assigned) {
+            Ok(prefix) => assigned.pair[purpose as usize] = prefix,
+            Err(error) => {
+                without(&error.to_string());
+                if matches!(wish, PrefixAssignment::Fixed(_)) {
+                    assigned.conflict = Some(error);
+                }
+            }
+        }
+    }
+    assigned
+}
+
+fn reserve(
+    shared: &SharedState,
+    claim: Claim<'_>,
+    purpose: Use,
+    wish: &PrefixAssignment,
+    assigned: &mut Assigned,
+) -> Result<Option<Ipv6Net>, PrefixError> {
+    let now = shared.now().monotonic;
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    match wish {
+        PrefixAssignment::Fixed(prefix) => {
+            // Many ISPs take the link prefix from the delegated one, which is reserved already.
+            let delegated = assigned.pair[Use::Delegated as usize];
+            if !delegated.is_some_and(|delegated| delegated.contains(prefix)) {
+                assigned.displaced =
+                    prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
+            }
+            Ok(Some(*prefix))
+        }
+        PrefixAssignment::Pool(pool) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let seat = authorization::seat(shared, claim.session, &is_own);
+            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), seat)
+        }
+    }
+}
+
+/// The prefixes of a session that another user had until recently.
+pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited> {
+    let now = shared.now().monotonic;
+    let prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    let from = |prefix: Ipv6Net| {
+        let from = prefixes.inherited_from(now, prefix, user)?;
+        Some(Inherited {
+            network: grant_row::prefix(prefix.into()),
+            from: names::bytes(from),
+        })
+    };
+    let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
+    // Both prefixes may be the same /64, which the table stores only once.
+    inherited.dedup();
+    inherited
+}
+
+/// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
+pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    let now = shared.now().monotonic;
+    let index = shared.table.published().applied();
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    prefixes.refused(now, index, (tunnel, session));
+}
+
+/// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
+pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+    let mut prefixes = shared
+        .subscribers
+        .prefixes
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    prefixes.abandon((tunnel, session));
+}
+
+/// Maps a session's IPv6 counter to the node's counter.
+pub const fn counter(counter: ipv6::Counter) -> Counter {
+    use ipv6::Counter as Ipv6;
+    match counter {
+        Ipv6::RouterAdvertisements => Counter::RouterAdvertisements,
+        Ipv6::RouterSolicitations => Counter::RouterSolicitations,
+        Ipv6::Dhcp6Answered => Counter::Dhcp6Answered,
+        Ipv6::Dhcp6Malformed => Counter::Dhcp6Malformed,
+        Ipv6::Dhcp6Ignored => Counter::Dhcp6Ignored,
+        Ipv6::Ipv6Malformed => Counter::Ipv6Malformed,
+    }
+}

@@ -1,0 +1,131 @@
+//! Checks a subscriber's profile before anything is reserved: the session limit, and that none of its networks contains
+//! an address of this node.
+//!
+//! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
+//! cannot be assigned.
+
+use holdfast_aaa::{Rejection, local_users};
+use holdfast_cluster::records::Why;
+use holdfast_config::Config;
+use holdfast_config::values::networks::{self, Misfit, OUTSIDE_MAX, Own};
+use holdfast_lns::rows::netmask;
+use holdfast_lns::session::Denial;
+use holdfast_lns::subscriber_profile::Profile;
+use holdfast_protocol::SessionIds;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::{names, throttled};
+
+use crate::engine::SharedState;
+
+const LOG_TARGET: &str = "holdfast::actors::claims";
+
+/// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
+/// subscriber.
+///
+/// # Errors
+/// The session limit is reached, or a network cannot be assigned.
+pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
+    let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
+    if let Err(rejection) = local_users::within_limit(profile, open) {
+        count_rejection(shared, &rejection);
+        return Err(denial(&rejection));
+    }
+    fits(shared, ids, profile).map_err(|misfit| {
+        shared.metrics.count(Counter::GrantMisfit);
+        let why = match misfit {
+            Misfit::Outside => {
+                shared.metrics.hit(Limit::OutsideNetworks);
+                Why::CallRefused
+            }
+            _ if profile.identity.server_group.is_empty() => Why::Misconfigured,
+            _ => Why::RadiusUnusable,
+        };
+        Denial::new("Service not available", why, misfit.to_string())
+    })
+}
+
+/// How many sessions the user has open besides `ids`.
+pub fn other_sessions(shared: &SharedState, ids: SessionIds, name: &[u8]) -> u32 {
+    let users = shared.subscribers.users.load();
+    if !users.same_user().is_case_sensitive(name) {
+        let spellings = users.same_user().spellings(name);
+        return spellings
+            .iter()
+            .map(|name| shared.directory.sessions_of_user(name, ids))
+            .sum();
+    }
+    let all = shared.directory.sessions_of_user(name, ids);
+    let spellings = shared.directory.latest_of_user(name, ids);
+    let of_others = spellings.filter(|(_, facts)| facts.row.user() != Some(name));
+    all.saturating_sub(of_others.count() as u32)
+}
+
+/// The message for a rejected subscriber, and the reason for support staff.
+pub fn denial(rejection: &Rejection) -> Denial {
+    let (why, detail) = match rejection {
+        Rejection::UnknownUser => (Why::UnknownUser, String::new()),
+        Rejection::WrongPassword => (Why::WrongPassword, String::new()),
+        Rejection::TooManySessions { .. } => (Why::TooManySessions, rejection.to_string()),
+    };
+    Denial::new(rejection.message(), why, detail)
+}
+
+/// Counts a rejection by its cause.
+pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
+    match rejection {
+        Rejection::TooManySessions { .. } => {
+            shared.metrics.count(Counter::AuthSessionLimit);
+            shared.metrics.hit(Limit::UserSessions);
+        }
+        Rejection::UnknownUser | Rejection::WrongPassword => shared.metrics.count(Counter::AuthRejected),
+    }
+}
+
+fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Misfit> {
+    let config = shared.config.load();
+    if networks::fixed(profile).next().is_none() {
+        return Ok(());
+    }
+    let mut own = Own::of(&config);
+    let members = shared.cluster.as_ref().map(|members| members.addresses());
+    for address in members.into_iter().flatten() {
+        own = own.and(address, "the address of a member");
+    }
+    if let Some(tunnel) = shared.directory.tunnel(ids.0) {
+        own = own.and(tunnel.peer.ip(), "the LAC's address");
+        if let Some(local) = tunnel.local {
+            own = own.and(local.ip(), "the local address of the tunnel");
+        }
+    }
+    route_netmask(shared, &config, &own, profile);
+    networks::check(profile, &own)?;
+    if shared.directory.outside() >= OUTSIDE_MAX && brings_outside(&config, profile) {
+        return Err(Misfit::Outside);
+    }
+    Ok(())
+}
+
+/// Turns a Framed-IP-Netmask into a route. A network that is known to be shared stays out of the row, so that
+/// members of an older release do not route it either.
+fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut Profile) {
+    let Some(network) = profile.network.take() else {
+        return;
+    };
+    let Some(route) = networks::route_of_netmask(config, own, network) else {
+        return;
+    };
+    if config.login.netmask_routes.is_none() && netmask::is_wide(network) {
+        if shared.directory.netmasks().is_withheld(network) {
+            return;
+        }
+        throttled!(warn, target: LOG_TARGET, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
+            subscriber until a second user is online in it; set [login] netmask_routes");
+    }
+    profile.network = Some(network);
+    profile.routes.push(route);
+}
+
+fn brings_outside(config: &Config, profile: &Profile) -> bool {
+    let wholes = config.whole_networks();
+    networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
+}

@@ -1,0 +1,178 @@
+//! Handles a subscriber who redials while an earlier session is still open, because the CPE has lost power or the line
+//! was interrupted.
+//!
+//! Keepalives would end the earlier session only after minutes, and until then a session limit would keep the
+//! subscriber out. So before the new call is authenticated, the earlier session's owner probes that session. If there
+//! is no reply, the session ends, and RADIUS gets its Stop first.
+//!
+//! ```text
+//!   new call --> earlier session of this user on this line? --Probe--> its owner: LCP Echo-Request
+//!                    | answered: authenticate at once                      |
+//!                    '- ended: wait for its Stop, then authenticate <------' 2 s of silence
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::admission::login_throttle::Call;
+use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
+use holdfast_lns::session::SILENCE;
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::members::remote_session_commands::{RemoteOrder, StillThere};
+use holdfast_telemetry::metrics::Counter;
+
+use crate::engine::{SharedState, session_commands};
+
+/// How long it may take to end an unresponsive session through another node.
+const END: Duration = Duration::from_millis(500);
+/// How long the RADIUS server may take to confirm the Stop. After an outage its database has much to write.
+const STOP: Duration = Duration::from_secs(3);
+/// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
+/// outage.
+const LOOK: Duration = Duration::from_millis(10);
+const LONGEST_LOOK: Duration = Duration::from_millis(200);
+
+/// How long a call waits before it is authenticated. The delay is zero unless its line redials too often.
+pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8]) -> (Call, Duration) {
+    let lac = shared.lac(tunnel);
+    let redials = shared.gate.redials.lock();
+    let mut redials = redials.expect("nothing panics with the lines locked");
+    redials.dial(shared.now().monotonic, lac, row, name)
+}
+
+/// A login that waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes
+/// at most 5.5 s.
+#[derive(Debug)]
+pub(crate) struct Settling {
+    shared: Arc<SharedState>,
+    earlier: SessionIds,
+    row: Arc<SessionRow>,
+    asked_at: Duration,
+    /// The earlier session has ended, and its Stop is awaited.
+    has_ended: bool,
+    until: Duration,
+    pause: Duration,
+}
+
+/// What the login does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    /// Call [`Settling::poll`] again after this long.
+    Wait(Duration),
+    /// Ask the table whether the Stop with this number is still pending, and call [`Settling::handle_stop`].
+    CheckStop(u64),
+    /// Authenticate the subscriber.
+    Settled,
+}
+
+impl Settling {
+    /// Probes the user's earlier session on the line of the call `ids`. `None` if there is none.
+    pub(crate) fn begin(
+        shared: &Arc<SharedState>,
+        ids: SessionIds,
+        row: &SessionRow,
+        name: &[u8],
+    ) -> Option<Self> {
+        let (earlier, row) =
+            earlier(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
+        let asked_at = shared.now().monotonic;
+        shared.table.published().signs.expect(earlier);
+        session_commands::send(shared, &RemoteOrder::probe(earlier, &row));
+        Some(Self {
+            shared: shared.clone(),
+            earlier,
+            row,
+            asked_at,
+            has_ended: false,
+            until: asked_at + SILENCE + END,
+            pause: LOOK,
+        })
+    }
+
+    pub(crate) fn poll(&mut self) -> Next {
+        let published = self.shared.table.published();
+        if self.has_ended {
+            let stop = published.accounting.stop_of(self.earlier);
+            return stop.map_or_else(|| self.back_off(), Next::CheckStop);
+        }
+        let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
+        let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
+            self.shared.metrics.count(Counter::RedialsSettled);
+            (self.has_ended, self.pause) = (true, LOOK);
+            self.until = self.shared.now().monotonic + LOOK + STOP;
+            return Next::Wait(LOOK);
+        };
+        let was_heard_here = facts.shared.last_received().is_some_and(|at| at > self.asked_at);
+        match was_heard_here || published.signs.has_come(self.earlier) {
+            true => Next::Settled,
+            false => self.back_off(),
+        }
+    }
+
+    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> Next {
+        if is_pending {
+            self.back_off()
+        } else {
+            Next::Settled
+        }
+    }
+
+    fn back_off(&mut self) -> Next {
+        if self.shared.now().monotonic >= self.until {
+            return Next::Settled;
+        }
+        let pause = self.pause;
+        self.pause = (pause * 2).min(LONGEST_LOOK);
+        Next::Wait(pause)
+    }
+}
+
+impl Drop for Settling {
+    fn drop(&mut self) {
+        self.shared.table.published().signs.forget(self.earlier);
+    }
+}
+
+/// Another open session of this user on the same line as the call `ids`.
+fn earlier(
+    shared: &SharedState,
+    ids: SessionIds,
+    row: &SessionRow,
+    name: &[u8],
+) -> Option<(SessionIds, Arc<SessionRow>)> {
+    let line = &row.calling_number;
+    let spellings = shared.subscribers.users.load().same_user().spellings(name);
+    let counts = spellings
+        .iter()
+        .map(|name| shared.directory.sessions_of_user(name, ids));
+    // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
+    // same line.
+    let is_only_one = counts.sum::<u32>() == 1;
+    let is_same_line = |theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
+        true => is_only_one,
+        false => theirs.calling_number == *line,
+    };
+    let mut sessions = spellings
+        .iter()
+        .flat_map(|name| shared.directory.latest_of_user(name, ids));
+    let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
+        PppRole::Server | PppRole::Client => true,
+        PppRole::Relay | PppRole::Absent => false,
+    };
+    let (earlier, facts) =
+        sessions.find(|(_, facts)| can_be_probed(&facts.row) && is_same_line(&facts.row))?;
+    Some((earlier, facts.row))
+}
+
+/// Notifies this node and the other members that the subscriber of a probed session has replied.
+pub fn tell_all(shared: &SharedState, ids: SessionIds) {
+    if let Some(facts) = shared.directory.session(ids.0, ids.1) {
+        let now = shared.now().monotonic.as_millis();
+        facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));
+    }
+    if let Some(cluster) = &shared.cluster {
+        cluster.order_all(&StillThere(ids).encode());
+    }
+}

@@ -1,0 +1,98 @@
+//! Paces the restore of tunnels after a failover.
+//!
+//! Restoring a tunnel reads the rows of all its sessions. With 100,000 sessions, the last tunnel would leave
+//! its LAC without an answer for seconds. So only some tunnels are restored in each turn, and a tunnel that
+//! gets a message is restored immediately.
+
+use std::collections::BTreeMap;
+
+use holdfast_protocol::TunnelId;
+use holdfast_runtime::messages::Image;
+
+/// The restore budget for one turn of 10 ms, in sessions. Tunnels that get a message are exempt.
+const SESSIONS_PER_TURN: usize = 512;
+
+/// The tunnels of a shard that are waiting to be restored.
+#[derive(Debug, Default)]
+pub(super) struct Takeover {
+    waiting: BTreeMap<TunnelId, Box<Image>>,
+    sessions_in_turn: usize,
+}
+
+impl Takeover {
+    /// Queues a tunnel, or returns it if it must be restored now. A new tunnel has no sessions and never
+    /// waits.
+    pub(super) fn offer(&mut self, id: TunnelId, image: Box<Image>) -> Option<Box<Image>> {
+        if self.sessions_in_turn >= SESSIONS_PER_TURN && !image.sessions.is_empty() {
+            return self.waiting.insert(id, image).and(None);
+        }
+        self.sessions_in_turn += image.sessions.len();
+        Some(image)
+    }
+
+    /// Removes and returns a queued tunnel.
+    pub(super) fn take(&mut self, id: TunnelId) -> Option<Box<Image>> {
+        self.waiting.remove(&id)
+    }
+
+    pub(super) fn is_waiting(&self, id: TunnelId) -> bool {
+        self.waiting.contains_key(&id)
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Begins a turn, and returns the tunnels that are restored in it.
+    pub(super) fn take_due(&mut self) -> Vec<(TunnelId, Box<Image>)> {
+        self.sessions_in_turn = 0;
+        let mut due = Vec::new();
+        while self.sessions_in_turn < SESSIONS_PER_TURN
+            && let Some((id, image)) = self.waiting.pop_first()
+        {
+            self.sessions_in_turn += image.sessions.len();
+            due.push((id, image));
+        }
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use holdfast_cluster::Life;
+
+    use super::*;
+
+    #[test]
+    fn a_large_takeover_is_spread_over_turns_and_holds_up_no_new_tunnel() {
+        let (mut takeover, id) = (Takeover::default(), |id| TunnelId::new(id).expect("not zero"));
+        let half = SESSIONS_PER_TURN / 2;
+        let at_once = [
+            (1, half),
+            (2, half),
+            (3, 9 * half),
+            (4, 1),
+            (5, 0),
+            (6, 1),
+            (7, half),
+        ]
+        .map(|(number, sessions)| {
+            let image = Image {
+                row: Arc::default(),
+                sessions: vec![Arc::default(); sessions],
+                life: Life::new(1),
+                extensions: Default::default(),
+                resting: Vec::new(),
+                replaced: Vec::new(),
+            };
+            takeover.offer(id(number), Box::new(image)).is_some()
+        });
+        assert_eq!(at_once, [true, true, false, false, true, false, false]);
+        assert!(takeover.take(id(6)).is_some());
+        let turns = [(); 2].map(|()| Vec::from_iter(takeover.take_due().iter().map(|(id, _)| id.get())));
+        assert_eq!(turns, [vec![3], vec![4, 7]]);
+        assert!(!takeover.has_waiting());
+    }
+}

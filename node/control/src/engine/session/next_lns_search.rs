@@ -1,0 +1,194 @@
+//! The search for an LNS that accepts a switched session: which addresses are tried in which order, and which get a
+//! second attempt.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdfast_cluster::records::{Reason, TunnelState, Why};
+use holdfast_lns::reason;
+use holdfast_lns::switching::lns_selection::PassedOn;
+use holdfast_protocol::TunnelId;
+
+use crate::engine::dialler::{self, Found, Target};
+use crate::engine::{ShardContext, SharedState};
+
+const LOOP: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
+
+/// The state of the search between attempts.
+#[derive(Debug)]
+pub(super) struct Search {
+    /// The tunnel of the inbound call.
+    from: TunnelId,
+    /// Every address that was tried or is queued, as a target.
+    listed: Vec<Target>,
+    /// DNS names that were queued a second time, to be resolved again.
+    names_repeated: Vec<Target>,
+    /// Addresses that were queued a second time, for a new tunnel.
+    addresses_repeated: Vec<Target>,
+    /// The tunnel of the current attempt, and whether it was established before.
+    asked: Option<(TunnelId, bool)>,
+    /// Why the last attempt failed.
+    failure: Option<Reason>,
+}
+
+impl Search {
+    /// Returns the search, and its targets in order. Cached DNS names are replaced by their addresses; other names are
+    /// resolved in their turn.
+    pub(super) fn begin(
+        shard: &ShardContext,
+        from: TunnelId,
+        targets: Vec<Target>,
+    ) -> (Self, VecDeque<Target>) {
+        let mut search = Self {
+            from,
+            listed: Vec::new(),
+            names_repeated: Vec::new(),
+            addresses_repeated: Vec::new(),
+            asked: None,
+            failure: None,
+        };
+        let mut queue = Vec::new();
+        for target in targets {
+            let resolved = dialler::resolve(shard, &target.endpoint);
+            match resolved.addresses.is_empty() && target.address.is_none() {
+                true => queue.push(target),
+                false => queue.extend(search.list(&shard.shared, &target, &resolved.addresses)),
+            }
+        }
+        (search, in_order(shard, queue).into())
+    }
+
+    /// Returns a tunnel to the current target. If there is none, makes `core` wait or move to the next
+    /// target.
+    pub(super) fn find_tunnel(
+        &mut self,
+        shard: &ShardContext,
+        core: &mut PassedOn<Target>,
+    ) -> Option<TunnelId> {
+        let (target, now) = (core.target()?.clone(), shard.now().monotonic);
+        self.asked = None;
+        match dialler::dial(shard, &target) {
+            Found::Tunnel(tunnel) => {
+                self.asked = Some((tunnel, is_established(&shard.shared, tunnel)));
+                core.handle_tunnel(now, Some(tunnel));
+                return Some(tunnel);
+            }
+            Found::Opening => core.handle_tunnel(now, None),
+            Found::Refused(reason) => core.handle_unusable(reason),
+            Found::Unresolved => self.resolve(shard, core, &target),
+        }
+        None
+    }
+
+    fn resolve(&mut self, shard: &ShardContext, core: &mut PassedOn<Target>, target: &Target) {
+        let resolved = dialler::resolve(shard, &target.endpoint);
+        if resolved.is_pending {
+            return core.handle_tunnel(shard.now().monotonic, None);
+        }
+        match resolved.error.filter(|_| resolved.addresses.is_empty()) {
+            Some(error) => core.handle_unusable(reason::of(Why::OnwardSilent, error)),
+            None => {
+                let new = self.list(&shard.shared, target, &resolved.addresses);
+                core.replace_target(in_order(shard, new));
+            }
+        }
+    }
+
+    /// Targets for those addresses that are new to this search and lead to no loop.
+    fn list(&mut self, shared: &SharedState, target: &Target, addresses: &[SocketAddr]) -> Vec<Target> {
+        let first = self.listed.len();
+        for address in addresses {
+            if self.is_loop(shared, *address) {
+                self.failure
+                    .get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP));
+            } else {
+                target.list_at(*address, &mut self.listed);
+            }
+        }
+        self.listed[first..].to_vec()
+    }
+
+    fn is_loop(&self, shared: &SharedState, address: SocketAddr) -> bool {
+        let lac = shared.directory.tunnel(self.from);
+        lac.is_some_and(|lac| lac.peer.ip() == address.ip() || lac.local == Some(address))
+            || dialler::own_addresses(&shared.config.load()).any(|own| own == address.ip())
+    }
+
+    /// Records that the target has accepted or refused the call, which proves that its tunnel works.
+    pub(super) fn note_answer(&self, shared: &SharedState, target: &Target, tunnel: TunnelId) {
+        if let Some(destination) = target.destination() {
+            dialler::endpoints(shared).note_answer(tunnel, &destination);
+        }
+    }
+
+    /// Records that `target` has not accepted the call, and queues a second attempt after the other targets where one
+    /// may help.
+    pub(super) fn note_not_taken(
+        &mut self,
+        shared: &SharedState,
+        core: &mut PassedOn<Target>,
+        target: &Target,
+        (reason, is_silent): (&Reason, bool),
+    ) {
+        let (now, asked) = (shared.now().monotonic, self.asked.take());
+        self.failure = Some(failure(target, reason));
+        let Some(address) = target.address else { return };
+        if let Some((tunnel, _)) = asked.filter(|_| !reason.cdn.is_empty()) {
+            // The LNS works, and has refused this one call.
+            return self.note_answer(shared, target, tunnel);
+        }
+        if is_silent {
+            dialler::endpoints(shared).note_silent(now, address);
+        }
+        if let Some(host) = target.endpoint.host() {
+            dialler::endpoints(shared).names.expire(host);
+            repeat_once(&mut self.names_repeated, core, target.at(None));
+        }
+        // An LNS that has restarted has forgotten its tunnels, and accepts a new one.
+        if asked.is_some_and(|(tunnel, was_established)| was_established && is_lost(shared, now, tunnel)) {
+            repeat_once(&mut self.addresses_repeated, core, target.clone());
+        }
+    }
+
+    /// Why no LNS has accepted the session.
+    pub(super) fn into_failure(self) -> Reason {
+        self.failure.unwrap_or_else(|| reason::of(Why::OnwardSilent, ""))
+    }
+}
+
+fn in_order(shard: &ShardContext, mut targets: Vec<Target>) -> Vec<Target> {
+    let place = |target: &Target| (target.priority, target.address);
+    dialler::endpoints(&shard.shared).sort(shard.now().monotonic, &mut targets, place);
+    targets
+}
+
+fn repeat_once(repeated: &mut Vec<Target>, core: &mut PassedOn<Target>, target: Target) {
+    if !repeated.iter().any(|known| known.is_same_tunnel(&target)) {
+        repeated.push(target.clone());
+        core.add_target(target);
+    }
+}
+
+fn is_established(shared: &SharedState, tunnel: TunnelId) -> bool {
+    let facts = shared.directory.tunnel(tunnel);
+    facts.is_some_and(|facts| facts.state == TunnelState::Established)
+}
+
+fn is_lost(shared: &SharedState, now: Duration, tunnel: TunnelId) -> bool {
+    !is_established(shared, tunnel) || dialler::endpoints(shared).is_stalled(now, tunnel)
+}
+
+/// Builds a failure reason that names the LNS and includes its CDN for the LAC.
+fn failure(target: &Target, reason: &Reason) -> Reason {
+    let refused = if reason.cdn.is_empty() {
+        ""
+    } else {
+        "the LNS refused the call: "
+    };
+    let detail = [format!("{target}: {refused}").as_bytes(), &reason.detail].concat();
+    Reason {
+        cdn: reason.cdn.clone(),
+        ..reason::of(Why::OnwardSilent, detail)
+    }
+}

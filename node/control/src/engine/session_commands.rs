@@ -1,0 +1,64 @@
+//! Routes a command to the node that owns a session: a CoA or Disconnect request from RADIUS, or a liveness
+//! check.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteOrder};
+use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::peers::Frame;
+
+use super::SharedState;
+
+/// Sends the command to the session's owner, or executes it on this node. A command can be lost, so the
+/// caller repeats it until it has an [`outcome`].
+pub fn send(shared: &SharedState, order: &RemoteOrder) {
+    let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
+        return;
+    };
+    match &shared.cluster {
+        Some(cluster) if !published.owns(tunnel) && !is_planted(Bug::OrderNotForwarded) => {
+            cluster.send(published.owner(tunnel.group()), Frame::Order(order.encode()));
+        }
+        _ => carry_out(shared, order),
+    }
+}
+
+/// Returns whether the command has completed or become impossible, according to this node's table. `None`
+/// means that it is pending.
+pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
+    let outcome = order.outcome(row(shared, order).as_deref());
+    // If the row records the request's ID, the expiry date was committed with it and needs no check.
+    let date = order
+        .change
+        .expires_unix_s
+        .filter(|_| order.change.order.is_none());
+    let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
+    outcome.filter(|outcome| *outcome != Outcome::Done || !lacks_date)
+}
+
+/// Executes the command if this node owns the session.
+pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
+    let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
+    let Some(ids) = order.ids().filter(is_ours) else {
+        return;
+    };
+    if !order.change.is_empty() {
+        shared.order_session(ids, SessionOrder::Change(Box::new(order.change.clone())));
+    }
+    if order.probe {
+        shared.order_session(ids, SessionOrder::Probe);
+    }
+    if order.end {
+        shared.order_session(ids, SessionOrder::Close(Why::RadiusOrder));
+    }
+}
+
+/// Returns the row of the command's session, or `None` if the session has ended, even if another session has
+/// reused its IDs.
+fn row(shared: &SharedState, order: &RemoteOrder) -> Option<Arc<SessionRow>> {
+    let (tunnel, session) = order.ids()?;
+    let row = shared.directory.session(tunnel, session)?.row;
+    Some(row).filter(|row| row.acct_session_id == order.acct_session_id)
+}

@@ -1,0 +1,373 @@
+//! Paces the start of session actors and new tunnels, so that a burst cannot overload a shard's control
+//! thread.
+//!
+//! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies
+//!   for seconds. A few start in each turn instead.
+//! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
+//!   retransmissions then use up the CPU. Only a window of calls negotiates, and the others wait in FIFO
+//!   order.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::limits::BATCH_COMMANDS_MAX;
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows::mppe;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_protocol::SessionIds;
+use holdfast_protocol::message::Proxy;
+
+use super::ShardEngine;
+
+/// The range of [`Limits::negotiations`].
+const NEGOTIATIONS_MIN: usize = 256;
+const NEGOTIATIONS_MAX: usize = 512;
+/// From this many calls in the window, the limits adapt to the speed of the host.
+const CROWD: usize = NEGOTIATIONS_MIN / 4;
+/// A call leaves the window after this multiple of the commit latency, because it must be waiting for its CPE
+/// or for RADIUS.
+const PATIENCE_CHANGES: u32 = 16;
+const PATIENCE_MIN: Duration = Duration::from_millis(250);
+/// PPP's restart timer (RFC 1661 §4.6).
+const PATIENCE_MAX: Duration = Duration::from_secs(3);
+/// The range of [`Limits::new_tunnels`].
+const NEW_TUNNELS_MIN: usize = 8;
+const NEW_TUNNELS_MAX: usize = 32;
+/// The longest admission period for tunnels. A commit that an election has delayed does not predict later
+/// commits.
+const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
+/// The shortest admission period after the window was full. A LAC may place its calls long after the table
+/// has accepted its tunnel.
+const TUNNEL_PERIOD_BUSY: Duration = Duration::from_millis(200);
+/// How long a full window or a slow commit affects the limits. Individual commits can be quick even on a busy
+/// node.
+const MEMORY: Duration = Duration::from_secs(2);
+/// How long queued calls may delay new tunnels, so that one LAC's calls cannot block all other LACs.
+const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
+/// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
+const OPEN_PER_TURN: usize = 128;
+
+/// The parameters of a session actor's start; see [`super::SessionInput::Restore`].
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) row: Arc<SessionRow>,
+    pub(super) proxy: Option<Box<Proxy>>,
+    pub(super) is_new: bool,
+}
+
+/// One shard's limits on concurrent setups.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Calls that negotiate at the same time.
+    pub(super) negotiations: usize,
+    /// Tunnels that are opened per commit latency. Their calls reach the window only four commits later.
+    pub(super) new_tunnels: usize,
+    /// No tunnel is opened while more changes than this wait for the table.
+    pub(super) table_waiting: usize,
+}
+
+impl Limits {
+    /// Derives the limits from the number of changes per log entry, so that a slower host starts fewer
+    /// setups.
+    fn of(entry_capacity: usize) -> Self {
+        Self {
+            negotiations: (2 * entry_capacity).clamp(NEGOTIATIONS_MIN, NEGOTIATIONS_MAX),
+            new_tunnels: (NEW_TUNNELS_MAX * entry_capacity / BATCH_COMMANDS_MAX).max(NEW_TUNNELS_MIN),
+            table_waiting: (2 * entry_capacity).min(BATCH_COMMANDS_MAX),
+        }
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self::of(BATCH_COMMANDS_MAX)
+    }
+}
+
+/// A shard's queues of sessions that wait to start, its negotiation window, and its tunnel admission period.
+#[derive(Debug, Default)]
+pub(super) struct Starts {
+    pub(super) limits: Limits,
+    open: BTreeMap<SessionIds, Start>,
+    calls: BTreeMap<SessionIds, Start>,
+    /// The arrival order of `calls`. It may include calls that have been removed.
+    queue: VecDeque<SessionIds>,
+    window: BTreeSet<SessionIds>,
+    /// When each call entered the window, the earliest first. Some may have left it.
+    entered: VecDeque<(Duration, SessionIds)>,
+    /// The tunnels that were opened in the period until `period_ends`.
+    new_tunnels: usize,
+    period_ends: Duration,
+    busy_until: Duration,
+    /// Until then, new tunnels are expected to bring calls.
+    calls_until: Duration,
+    /// The highest recent commit latency.
+    slowest: Duration,
+    slowest_until: Duration,
+}
+
+impl Starts {
+    /// Queues a session, or returns it if its actor must start now.
+    pub(super) fn offer(&mut self, now: Duration, ids: SessionIds, start: Start) -> Option<Start> {
+        let row = &start.row;
+        // The traffic of an anchored session needs the actor, which reserves sequence numbers and keys.
+        let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
+        match (SessionKind::of(row), row.is_open()) {
+            (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),
+            (SessionKind::Terminated, true) if is_anchored => Some(start),
+            (SessionKind::Terminated, true) => self.open.insert(ids, start).and(None),
+            (SessionKind::Terminated, false) if self.is_full() => {
+                self.queue.push_back(ids);
+                self.calls.insert(ids, start).and(None)
+            }
+            (SessionKind::Terminated, false) => {
+                self.enter(now, ids);
+                Some(start)
+            }
+        }
+    }
+
+    /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
+    /// cheap, so lower limits would only make their LACs give up.
+    pub(super) fn follow_speed(&mut self, now: Duration, entry_capacity: usize) -> Limits {
+        if self.window.len() >= CROWD {
+            self.calls_until = now + MEMORY;
+        }
+        self.limits = match now < self.calls_until {
+            true => Limits::of(entry_capacity),
+            false => Limits::default(),
+        };
+        self.limits
+    }
+
+    /// Whether a new call would have to wait.
+    fn is_full(&self) -> bool {
+        !self.calls.is_empty() || self.window.len() >= self.limits.negotiations
+    }
+
+    /// Returns whether new tunnels must wait because the negotiation window is full.
+    pub(super) fn delays_tunnels(&self, now: Duration) -> bool {
+        self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
+    }
+
+    /// Whether [`Limits::new_tunnels`] allows another tunnel.
+    pub(super) fn admits_tunnel(&self, now: Duration) -> bool {
+        self.new_tunnels < self.limits.new_tunnels || now >= self.period_ends
+    }
+
+    /// Counts a tunnel that was opened.
+    pub(super) fn note_tunnel(&mut self, now: Duration, table_took: Duration) {
+        if now >= self.period_ends {
+            self.new_tunnels = 0;
+            let least = if now < self.busy_until {
+                TUNNEL_PERIOD_BUSY
+            } else {
+                ShardEngine::TURN
+            };
+            self.period_ends = now + table_took.clamp(least, TUNNEL_PERIOD_MAX);
+        }
+        self.new_tunnels += 1;
+    }
+
+    /// Returns whether this call waits for a slot in the window.
+    pub(super) fn is_queued(&self, ids: SessionIds) -> bool {
+        self.calls.contains_key(&ids)
+    }
+
+    /// Removes and returns a queued session.
+    pub(super) fn take(&mut self, ids: SessionIds) -> Option<Start> {
+        self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
+    }
+
+    /// Frees the window slot of a call that is online or has ended.
+    pub(super) fn finish(&mut self, ids: SessionIds) {
+        self.window.remove(&ids);
+    }
+
+    /// Whether any session waits.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.open.is_empty() || !self.calls.is_empty()
+    }
+
+    /// Returns the sessions that start in this turn. `table_took` is the current commit latency.
+    pub(super) fn take_due(&mut self, now: Duration, table_took: Duration) -> Vec<(SessionIds, Start)> {
+        if table_took >= self.slowest || now >= self.slowest_until {
+            (self.slowest, self.slowest_until) = (table_took, now + MEMORY);
+        }
+        if self.is_full() {
+            self.busy_until = now + MEMORY;
+        }
+        let patience = (self.slowest * PATIENCE_CHANGES).clamp(PATIENCE_MIN, PATIENCE_MAX);
+        while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + patience <= now) {
+            self.finish(ids);
+        }
+        let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first())
+            .take(OPEN_PER_TURN)
+            .collect();
+        while self.window.len() < self.limits.negotiations
+            && let Some(ids) = self.queue.pop_front()
+        {
+            if let Some(start) = self.calls.remove(&ids) {
+                self.enter(now, ids);
+                due.push((ids, start));
+            }
+        }
+        due
+    }
+
+    fn enter(&mut self, now: Duration, ids: SessionIds) {
+        self.window.insert(ids);
+        self.entered.push_back((now, ids));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{NcpRow, PppRow, SessionState};
+    use holdfast_protocol::{SessionId, TunnelId};
+
+    use super::*;
+
+    const T0: Duration = Duration::ZERO;
+
+    fn ids(number: usize) -> SessionIds {
+        TunnelId::new(1)
+            .zip(SessionId::new(number as u16))
+            .expect("not zero")
+    }
+
+    /// Offers sessions, and returns how many start immediately.
+    fn offer(starts: &mut Starts, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
+        let row = Arc::new(row);
+        let start = || Start {
+            row: row.clone(),
+            proxy: None,
+            is_new: true,
+        };
+        numbers
+            .filter_map(|number| starts.offer(T0, ids(number), start()))
+            .count()
+    }
+
+    fn due(starts: &mut Starts, now: Duration, table_took: Duration) -> Vec<SessionIds> {
+        starts
+            .take_due(now, table_took)
+            .into_iter()
+            .map(|(ids, _)| ids)
+            .collect()
+    }
+
+    #[test]
+    fn calls_wait_in_their_order_until_others_finish() {
+        let mut starts = Starts::default();
+        assert_eq!(
+            offer(
+                &mut starts,
+                SessionRow::default(),
+                (1..=NEGOTIATIONS_MAX + 4).rev()
+            ),
+            NEGOTIATIONS_MAX
+        );
+        assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
+        assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
+        assert!(starts.take(ids(3)).is_some(), "it hangs up");
+        [100, 101]
+            .into_iter()
+            .for_each(|number| starts.finish(ids(number)));
+        assert_eq!(
+            offer(&mut starts, SessionRow::default(), 9_000..9_001),
+            0,
+            "no call overtakes"
+        );
+        assert_eq!(due(&mut starts, T0, T0), [4, 2].map(ids));
+    }
+
+    #[test]
+    fn a_slow_host_begins_fewer_calls_and_tunnels_only_while_many_calls_arrive() {
+        let mut starts = Starts::default();
+        assert_eq!(starts.follow_speed(T0, 1).new_tunnels, NEW_TUNNELS_MAX);
+        offer(&mut starts, SessionRow::default(), 1..=CROWD);
+        starts.follow_speed(T0, 1);
+        assert_eq!(
+            offer(&mut starts, SessionRow::default(), CROWD + 1..=1_000),
+            NEGOTIATIONS_MIN - CROWD
+        );
+        (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
+        assert!(!starts.admits_tunnel(T0));
+        starts.follow_speed(T0, BATCH_COMMANDS_MAX);
+        assert_eq!(
+            due(&mut starts, T0, T0).len(),
+            NEGOTIATIONS_MAX - NEGOTIATIONS_MIN
+        );
+        assert!(starts.admits_tunnel(T0));
+        (1..=1_000).for_each(|number| starts.finish(ids(number)));
+        assert_eq!(
+            [T0, MEMORY].map(|now| starts.follow_speed(now, 1).new_tunnels),
+            [NEW_TUNNELS_MIN, NEW_TUNNELS_MAX]
+        );
+    }
+
+    #[test]
+    fn stuck_calls_leave_the_window_and_sooner_on_an_idle_node() {
+        for (table_took, patience) in [(T0, PATIENCE_MIN), (Duration::from_secs(9), PATIENCE_MAX)] {
+            let mut starts = Starts::default();
+            offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+            assert!(due(&mut starts, patience / 2, table_took).is_empty());
+            assert_eq!(due(&mut starts, patience, table_took).len(), 1);
+            assert!(!starts.is_full() && !starts.has_waiting());
+        }
+    }
+
+    #[test]
+    fn one_quick_change_does_not_end_the_caution_of_a_busy_node() {
+        let mut starts = Starts::default();
+        offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+        assert!(due(&mut starts, T0, PATIENCE_MAX).is_empty() && due(&mut starts, MEMORY / 2, T0).is_empty());
+        assert_eq!(due(&mut starts, MEMORY, T0).len(), 1);
+        (0..NEW_TUNNELS_MAX).for_each(|_| starts.note_tunnel(MEMORY, T0));
+        assert_eq!(
+            [2, 1].map(|part| starts.admits_tunnel(MEMORY + TUNNEL_PERIOD_BUSY / part)),
+            [false, true]
+        );
+    }
+
+    #[test]
+    fn tunnels_are_admitted_at_the_pace_of_the_table() {
+        for (table_took_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
+            let (mut starts, mut opened) = (Starts::default(), 0);
+            for now in (0..2_000).map(Duration::from_millis) {
+                while starts.admits_tunnel(now) {
+                    starts.note_tunnel(now, Duration::from_millis(table_took_ms));
+                    opened += 1;
+                }
+            }
+            assert_eq!(opened, periods * NEW_TUNNELS_MAX);
+        }
+    }
+
+    #[test]
+    fn open_sessions_start_a_few_at_a_time_unless_they_are_anchored() {
+        let open = |sequencing_required| SessionRow {
+            state: SessionState::Connected.into(),
+            sequencing_required,
+            ppp: Some(PppRow {
+                ncps: vec![NcpRow {
+                    protocol: 0x8021,
+                    open: true,
+                    ..NcpRow::default()
+                }],
+                ..PppRow::default()
+            }),
+            ..SessionRow::default()
+        };
+        let mut starts = Starts::default();
+        assert_eq!(offer(&mut starts, open(false), 1..=OPEN_PER_TURN + 2), 0);
+        assert_eq!(offer(&mut starts, open(true), 9_000..9_001), 1);
+        assert!(!starts.is_full() && starts.take(ids(7)).is_some());
+        assert_eq!(
+            [(); 3].map(|()| due(&mut starts, T0, T0).len()),
+            [OPEN_PER_TURN, 1, 0]
+        );
+    }
+}

@@ -1,0 +1,148 @@
+//! Per-session counters of the XDP fast path.
+
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+
+use crate::ledger::{self, Counts};
+
+/// A [`crate::xdp::FlowEntry`] in the kernel's map: one direction of a session.
+#[derive(Debug, Default)]
+#[repr(C)]
+pub struct FastSlot {
+    /// The fields before the counters.
+    pub way: [AtomicU8; 32],
+    /// Packet and byte counters. Only the kernel writes them.
+    pub counted: [AtomicU64; 2],
+    /// Token bucket state of the session's rate limit; see [`crate::rate::Bucket`].
+    pub until: AtomicU64,
+    limit: AtomicU64,
+}
+
+impl FastSlot {
+    /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
+    pub fn fill(&self, bytes: [u8; 64]) {
+        let (way, rest) = bytes.split_at(self.way.len());
+        for (field, byte) in self.way.iter().zip(way) {
+            field.store(*byte, Relaxed);
+        }
+        for (field, word) in self
+            .counted
+            .iter()
+            .chain([&self.until, &self.limit])
+            .zip(rest.as_chunks().0)
+        {
+            field.store(u64::from_ne_bytes(*word), Relaxed);
+        }
+    }
+}
+
+/// The XDP map slots that hold the counters of one session.
+#[derive(Clone, Copy, Debug)]
+pub struct FastSlots {
+    /// The upstream slot, then the downstream slot.
+    pub directions: &'static [FastSlot; 2],
+    /// Packets dropped by the rate limit, upstream then downstream. The fast path leaves all other drops to
+    /// the slow path.
+    pub policed: &'static [AtomicU64; 2],
+}
+
+/// Packet and byte counts, and the number of packets dropped by the rate limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counted {
+    pub(super) counts: Counts,
+    pub(super) policed: [u64; 2],
+}
+
+/// The current and the replaced XDP slots of a session. A session gets new slots whenever it changes. Most
+/// sessions never change once they carry traffic, so `earlier` needs no allocation.
+#[derive(Debug, Default)]
+pub(super) struct Fast {
+    pub(super) current: Option<FastSlots>,
+    earlier: Option<Box<Earlier>>,
+}
+
+#[derive(Debug, Default)]
+struct Earlier {
+    /// Replaced slots in which in-flight packets may still be counted.
+    retiring: Vec<FastSlots>,
+    ended: Counted,
+}
+
+impl Counted {
+    pub(super) fn plus(self, slots: &FastSlots) -> Self {
+        let more = std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed));
+        Self {
+            counts: ledger::sum(self.counts, more),
+            policed: [0, 1].map(|at| self.policed[at].saturating_add(slots.policed[at].load(Relaxed))),
+        }
+    }
+}
+
+impl Fast {
+    pub(super) fn counted(&self) -> Counted {
+        let earlier = self
+            .earlier
+            .as_ref()
+            .map(|earlier| earlier.retiring.iter().fold(earlier.ended, Counted::plus));
+        self.current
+            .iter()
+            .fold(earlier.unwrap_or_default(), Counted::plus)
+    }
+
+    pub(super) fn begin(&mut self, slots: FastSlots) {
+        if let Some(replaced) = self.current.replace(slots) {
+            self.earlier.get_or_insert_default().retiring.push(replaced);
+        }
+    }
+
+    /// Releases `slots` and returns the sum over all released slots, or `None` if `slots` do not belong to
+    /// this session.
+    pub(super) fn end(&mut self, slots: FastSlots) -> Option<Counts> {
+        let is_meant = |known: &mut FastSlots| std::ptr::eq(known.policed, slots.policed);
+        if self.current.take_if(is_meant).is_none() {
+            let retiring = &mut self.earlier.as_mut()?.retiring;
+            retiring.extract_if(.., is_meant).next()?;
+            retiring.shrink_to_fit();
+        }
+        let earlier = self.earlier.get_or_insert_default();
+        earlier.ended = earlier.ended.plus(&slots);
+        let ended = earlier.ended;
+        self.earlier
+            .take_if(|earlier| earlier.retiring.is_empty() && ended == Counted::default());
+        Some(ended.counts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(packets: u64) -> FastSlots {
+        let slots = FastSlots {
+            directions: Box::leak(Box::default()),
+            policed: Box::leak(Box::default()),
+        };
+        slots.directions[1].counted[0].store(packets, Relaxed);
+        slots.policed[0].store(2 * packets, Relaxed);
+        slots
+    }
+
+    #[test]
+    fn nothing_is_lost_or_counted_twice_when_slots_end_in_any_order() {
+        let expected = Counted {
+            counts: [0, 0, 12, 0],
+            policed: [24, 0],
+        };
+        for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
+            let (mut fast, all) = (Fast::default(), [0, 5, 7].map(slots));
+            all.into_iter().for_each(|slots| fast.begin(slots));
+            let sums = order.map(|at| {
+                let sum = fast.end(all[at]);
+                // Simulate reuse of the slots by another session.
+                all[at].directions[1].counted[0].store(1_000, Relaxed);
+                assert_eq!((fast.end(all[at]), fast.counted()), (None, expected));
+                sum
+            });
+            assert_eq!(sums[2], Some(expected.counts));
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Rate limits of sessions. `docs/design/shaping.md` explains the design.
+//!
+//! A rate counts the bytes of IP packets. Each direction of a session has a [`Bucket`] in [`super::SessionShared`], which all
+//! shards and the XDP program charge without a lock. Each shard has one [`Shaper`] per direction, which queues what the bucket
+//! does not let pass. The queue of a session is FQ-CoDel (RFC 8290), and voice and other small packets may bypass it.
+
+mod aggregate;
+mod arena;
+mod buckets;
+mod codel;
+mod flow;
+mod limit;
+mod line_overhead;
+mod queue;
+mod shaper;
+#[cfg(test)]
+mod tests;
+
+pub use aggregate::{AGGREGATES_MAX, Aggregates, Carried, Direction, FastAggregates, Membership};
+pub use arena::SLOT_BYTES;
+pub use buckets::Buckets;
+pub use flow::Priority;
+pub use limit::{Bucket, Limit, Limits, RATE_MAX, Tariff};
+pub use line_overhead::{Line, Medium, OVERHEAD_MAX};
+pub use queue::Popped;
+pub use shaper::{Offered, Rate, SessionIds, Shaper};

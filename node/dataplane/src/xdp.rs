@@ -1,0 +1,406 @@
+//! Derives the XDP program's map entries (`node/bpf`) from the forwarding table, without I/O. This module
+//! decides which sessions use the fast path, and under which keys the program finds them.
+//!
+//! ```text
+//!   TableUpdate --> write a slot | point a key at it | remove a key | retire a slot
+//! ```
+//!
+//! Open sessions and tunnel-switched sessions use the fast path. Anchored sessions, sites, switched L2TPv3
+//! sessions and tunnels with IPsec use the slow path, which can serve any session.
+//!
+//! A slot is written before any key points to it, and is never modified while a key does. A session that
+//! changes gets new slots, so no packet sees a partly updated session.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use holdfast_protocol::{SessionIds, TunnelId};
+use ipnet::{IpNet, Ipv4Net};
+
+use super::counters::SessionShared;
+use super::entry::TableUpdate;
+use super::protect::Protected;
+use super::split_map::SplitMap;
+use super::table::{ForwardingTable, Session};
+pub use circuits::CircuitKey;
+use circuits::Circuits;
+use filter_lists::Lists;
+pub use filter_lists::{List, XdpRule};
+use flow_entry::key;
+pub use flow_entry::{Ends6, Extras, FlowEntry, OUTER6, VERSION_3, Ways};
+
+mod circuits;
+mod filter_lists;
+mod flow_entry;
+#[cfg(test)]
+mod tests;
+
+/// Maximum number of sessions on the fast path. Further sessions use the slow path until slots become free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Capacity(u32);
+
+impl Capacity {
+    /// Creates a capacity of `sessions` sessions.
+    pub const fn new(sessions: u32) -> Self {
+        Self(sessions)
+    }
+
+    /// The number of sessions.
+    pub const fn sessions(self) -> usize {
+        self.0 as usize
+    }
+
+    /// Returns the number of slot pairs. It includes spares, because a changing session briefly needs a
+    /// second pair, and is rounded so that the counters fill whole cache lines.
+    pub const fn pairs(self) -> u32 {
+        (self.0 + self.0 / 4).next_multiple_of(8)
+    }
+}
+
+/// Map value that sends a packet to the slow path. Without such an entry, the lookup could match a shorter
+/// prefix of another session.
+pub const SLOW: u32 = u32::MAX;
+
+/// One update to the XDP maps. Updates must be applied in order.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Writes a session's flow entries to a pair of slots, whose counters then belong to that session.
+    Write(Box<Ways>, Arc<SessionShared>),
+    /// Maps the local tunnel and session IDs, in wire format, to the upstream slot. `None` removes the key.
+    Ids([u8; 4], Option<u32>),
+    /// Maps a subscriber's address to the downstream slot.
+    Address(Ipv4Addr, Option<u32>),
+    /// Maps a prefix to the downstream slot.
+    Prefix(IpNet, Option<u32>),
+    /// Maps a key of an Ethernet pseudowire to its slot.
+    Circuit(CircuitKey, Option<u32>),
+    /// No key points to this pair any more. It can be reused once no in-flight packet uses it
+    /// ([`Plan::free`]).
+    Retire(u32, Arc<SessionShared>),
+    /// Writes filter rules to the list with this index.
+    List(u32, Box<List>),
+    /// Maps a filter set, direction and address family to a rule list. List 0 sends all packets to the slow
+    /// path.
+    Filters(u32, u32),
+    /// Like [`Change::Retire`], for a rule list ([`Plan::free_list`]).
+    RetireList(u32),
+    /// Replaces the set of protected addresses.
+    Protected(Arc<Protected>),
+}
+
+#[derive(Debug)]
+struct Taken {
+    pair: u32,
+    /// See [`Ways::digest`].
+    digest: u64,
+    shared: Arc<SessionShared>,
+}
+
+/// Keeps a copy of the forwarding table, and translates its updates into XDP map updates.
+#[derive(Debug)]
+pub struct Plan {
+    table: ForwardingTable,
+    /// The L2TP listen port, which is the same on all addresses.
+    port: u16,
+    /// The sessions on the fast path, by local IDs.
+    taken: SplitMap<u32, Taken>,
+    /// This host's own addresses and the other protected prefixes. The kernel does not route them to a
+    /// subscriber, even if the subscriber's prefix covers them.
+    ours: BTreeSet<IpNet>,
+    lists: Lists,
+    circuits: Circuits,
+    /// Eligible sessions that are temporarily forced onto the slow path.
+    left_out: Vec<SessionIds>,
+    capacity: Capacity,
+    /// Sessions that found no free slots.
+    waiting: BTreeSet<SessionIds>,
+    overflows: u64,
+    unused: Vec<u32>,
+    next: u32,
+    changes: Vec<Change>,
+}
+
+/// The map keys that an update may affect. Each address and prefix records the slot that it pointed to before
+/// the update, so the planner needs no copy of the kernel's maps.
+#[derive(Debug, Default)]
+struct Names {
+    sessions: BTreeSet<SessionIds>,
+    addresses: BTreeMap<Ipv4Addr, Option<u32>>,
+    prefixes: BTreeMap<IpNet, Option<u32>>,
+}
+
+impl Plan {
+    /// Creates the planner for a node that listens at `listen`.
+    pub fn new(listen: &[SocketAddr], capacity: Capacity) -> Self {
+        Self {
+            table: ForwardingTable::new(listen),
+            port: listen.first().map_or(0, SocketAddr::port),
+            taken: SplitMap::default(),
+            ours: BTreeSet::new(),
+            lists: Lists::default(),
+            circuits: Circuits::default(),
+            left_out: Vec::new(),
+            capacity,
+            waiting: BTreeSet::new(),
+            overflows: 0,
+            unused: Vec::new(),
+            next: 0,
+            changes: Vec::new(),
+        }
+    }
+
+    /// Enables the fast path for Ethernet pseudowires on these interfaces. A cluster member passes none,
+    /// because its XDP program would outlive the process and create a loop in the VLAN.
+    #[must_use]
+    pub fn with_trunks(self, trunks: &[String]) -> Self {
+        Self {
+            circuits: Circuits::on(trunks),
+            ..self
+        }
+    }
+
+    /// Returns the number of sessions on the fast path.
+    pub fn taken(&self) -> usize {
+        self.taken.len()
+    }
+
+    /// The forwarding table as it is now.
+    pub fn table(&self) -> &ForwardingTable {
+        &self.table
+    }
+
+    /// Makes a retired pair of slots available for reuse.
+    pub fn free(&mut self, pair: u32) {
+        self.unused.push(pair);
+    }
+
+    /// How often a session has found no free slots.
+    pub fn overflows(&self) -> u64 {
+        self.overflows
+    }
+
+    /// Tries to install up to `most` of the sessions that are waiting for slots.
+    pub fn take_waiting(&mut self, most: usize) -> Vec<Change> {
+        let names = self.names_of(self.waiting.iter().take(most).copied().collect());
+        self.follow(names)
+    }
+
+    /// Makes a retired rule list available for reuse.
+    pub fn free_list(&mut self, list: u32) {
+        self.lists.free(list);
+    }
+
+    /// Applies a forwarding table update and returns the resulting map updates.
+    pub fn apply(&mut self, update: TableUpdate) -> Vec<Change> {
+        let mut names = self.names_of(self.concerned(&update));
+        match &update {
+            TableUpdate::Session(entry) => self.note(
+                &mut names,
+                entry.address,
+                entry.routes.iter().map(|route| route.net),
+            ),
+            TableUpdate::Protected(protected) => self.protect(protected, &mut names),
+            TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
+            _ => {}
+        }
+        self.table.apply(update);
+        self.follow(names)
+    }
+
+    /// Replaces the set of sessions that are forced onto the slow path. `sessions` must be sorted.
+    pub fn leave_out(&mut self, sessions: &[SessionIds]) -> Vec<Change> {
+        if sessions == self.left_out {
+            return Vec::new();
+        }
+        let before = std::mem::replace(&mut self.left_out, sessions.to_vec());
+        let names = self.names_of(before.into_iter().chain(sessions.iter().copied()).collect());
+        self.follow(names)
+    }
+
+    fn protect(&mut self, protected: &Arc<Protected>, names: &mut Names) {
+        self.changes.push(Change::Protected(protected.clone()));
+        for net in self.ours.symmetric_difference(protected.nets()) {
+            names.prefixes.insert(*net, self.slot_of_prefix(*net));
+            if let IpNet::V4(net) = net {
+                names
+                    .addresses
+                    .insert(net.network(), self.slot_of_address(net.network()));
+            }
+        }
+        self.ours.clone_from(protected.nets());
+    }
+
+    fn follow(&mut self, names: Names) -> Vec<Change> {
+        let retired: Vec<_> = names
+            .sessions
+            .iter()
+            .filter_map(|session| self.settle(*session))
+            .collect();
+        let prefixes = names.prefixes.into_iter().filter_map(|(prefix, before)| {
+            let slot = self.slot_of_prefix(prefix);
+            (slot != before).then_some((prefix, slot))
+        });
+        let (mut held, mut gone): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
+        // With this order, a packet that arrives between two updates matches the old or the new holder of its
+        // address, and never a session with a shorter prefix.
+        held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
+        gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
+        let change = |(prefix, slot)| Change::Prefix(prefix, slot);
+        self.changes.extend(held.into_iter().map(change));
+        for (address, before) in names.addresses {
+            let slot = self.slot_of_address(address);
+            self.changes
+                .extend((slot != before).then_some(Change::Address(address, slot)));
+        }
+        self.changes.extend(gone.into_iter().map(change));
+        let retired = retired
+            .into_iter()
+            .map(|taken| Change::Retire(taken.pair, taken.shared));
+        self.changes.extend(retired);
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Returns the sessions that `update` affects.
+    fn concerned(&self, update: &TableUpdate) -> BTreeSet<SessionIds> {
+        match update {
+            TableUpdate::Session(entry) => BTreeSet::from([(entry.tunnel, entry.session)]),
+            TableUpdate::RemoveSession(tunnel, session) | TableUpdate::Onward((tunnel, session), _) => {
+                BTreeSet::from([(*tunnel, *session)])
+            }
+            TableUpdate::Circuit(ids, _) | TableUpdate::Attach(ids, _) => BTreeSet::from([*ids]),
+            TableUpdate::Tunnel(entry) => self.sessions_of(entry.tunnel),
+            TableUpdate::Path(tunnel) | TableUpdate::RemoveTunnel(tunnel) => self.sessions_of(*tunnel),
+            TableUpdate::IpsecRules(_) => {
+                let tunnels = (1..=u16::MAX).filter_map(TunnelId::new);
+                tunnels.flat_map(|tunnel| self.sessions_of(tunnel)).collect()
+            }
+            TableUpdate::Filters(..)
+            | TableUpdate::Anchor(..)
+            | TableUpdate::Protected(_)
+            | TableUpdate::IpsecChannels(_) => BTreeSet::new(),
+        }
+    }
+
+    fn sessions_of(&self, tunnel: TunnelId) -> BTreeSet<SessionIds> {
+        let sessions = self.table.sessions_of(tunnel.get());
+        sessions.map(|session| (tunnel, session.id)).collect()
+    }
+
+    fn find(&self, (tunnel, session): SessionIds) -> Option<&Session> {
+        let index = self.table.find_session(tunnel.get(), session.get())?;
+        Some(self.table.session(index))
+    }
+
+    fn names_of(&self, sessions: BTreeSet<SessionIds>) -> Names {
+        let mut names = Names::default();
+        for session in sessions.iter().filter_map(|ids| self.find(*ids)) {
+            self.note(&mut names, session.address, session.routes.iter().copied());
+        }
+        Names { sessions, ..names }
+    }
+
+    /// Records the slots that these keys currently point to. Must be called before the table changes.
+    fn note(&self, names: &mut Names, address: Option<Ipv4Addr>, routes: impl Iterator<Item = IpNet>) {
+        names
+            .addresses
+            .extend(address.map(|address| (address, self.slot_of_address(address))));
+        for prefix in routes.map(|net| net.trunc()).chain(address.map(host)) {
+            names
+                .prefixes
+                .entry(prefix)
+                .or_insert_with(|| self.slot_of_prefix(prefix));
+        }
+    }
+
+    /// Installs, replaces or removes the session's flow entries as needed. Returns the previous slots if they
+    /// must be retired.
+    fn settle(&mut self, ids: SessionIds) -> Option<Taken> {
+        let key = key(ids);
+        let is_left_out = self.left_out.binary_search(&ids).is_ok();
+        let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
+            let ways = Ways::of(&self.table, session, self.port)?;
+            Some((
+                self.circuits.complete(&self.table, session, ways)?,
+                session.shared.clone(),
+            ))
+        });
+        let known = self.taken.get(&key);
+        if let (Some((ways, shared)), Some(known)) = (&wanted, known)
+            && ways.digest() == known.digest
+            && Arc::ptr_eq(shared, &known.shared)
+        {
+            return None;
+        }
+        let before = self.taken.remove(&key);
+        let pair = wanted.as_ref().and_then(|_| self.draw());
+        match wanted.is_some() && pair.is_none() {
+            true => self.overflows += u64::from(self.waiting.insert(ids)),
+            false => _ = self.waiting.remove(&ids),
+        }
+        match wanted.zip(pair) {
+            Some(((ways, shared), pair)) => {
+                let (digest, ways) = (ways.digest(), ways.at(pair));
+                self.changes.push(Change::Write(Box::new(ways), shared.clone()));
+                self.changes.push(Change::Ids(key.to_be_bytes(), Some(pair * 2)));
+                if let Some(circuit) = self.table.circuits().get(ids) {
+                    self.circuits.name(circuit, &ways, &mut self.changes);
+                }
+                self.taken.insert(key, Taken { pair, digest, shared });
+            }
+            None if before.is_some() => self.changes.push(Change::Ids(key.to_be_bytes(), None)),
+            None => {}
+        }
+        before.inspect(|taken| self.circuits.forget(taken.pair, &mut self.changes))
+    }
+
+    fn draw(&mut self) -> Option<u32> {
+        if self.taken.len() >= self.capacity.sessions() {
+            return None;
+        }
+        self.unused.pop().or_else(|| {
+            let is_there = self.next < self.capacity.pairs();
+            self.next += u32::from(is_there);
+            is_there.then(|| self.next - 1)
+        })
+    }
+
+    /// Returns the downstream slot of the session at table index `index`, if that session is on the fast
+    /// path.
+    fn slot_of(&self, index: u32) -> Option<u32> {
+        let session = self.table.session(index);
+        let tunnel = self.table.tunnel_of(session).id;
+        let taken = self
+            .taken
+            .get(&key((tunnel, session.id)))
+            .filter(|_| !self.table.is_ethernet(session))?;
+        Some(taken.pair * 2 + 1)
+    }
+
+    fn slot_of_address(&self, address: Ipv4Addr) -> Option<u32> {
+        self.table
+            .routes()
+            .owner(address)
+            .filter(|_| !self.ours.contains(&host(address)))
+            .and_then(|index| self.slot_of(index))
+    }
+
+    /// Returns the prefix map's value for `prefix`. A subscriber's own address takes precedence over all
+    /// prefixes. It always has a [`SLOW`] entry in the prefix map, because the address lookup can miss while
+    /// the session is being updated.
+    fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
+        let routes = self.table.routes();
+        match prefix {
+            _ if self.ours.contains(&prefix) => Some(SLOW),
+            IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => Some(SLOW),
+            _ => routes
+                .holder(prefix)
+                .map(|index| self.slot_of(index).unwrap_or(SLOW)),
+        }
+    }
+}
+
+fn host(address: Ipv4Addr) -> IpNet {
+    Ipv4Net::from(address).into()
+}

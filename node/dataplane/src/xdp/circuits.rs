@@ -1,0 +1,107 @@
+//! Builds the XDP flow entries and map keys of Ethernet pseudowires.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use super::Change;
+use super::flow_entry::{CARRIES_TAG, ETHERNET, Ways};
+use crate::ethernet::{Circuit, StaticKey, Vlan};
+use crate::path_mtu;
+use crate::table::{ForwardingTable, Session};
+
+/// A key of a pseudowire in the program's maps, in addition to its IDs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum CircuitKey {
+    /// For frames from a trunk: its number in the upper half, and the VLAN ID or 0 in the lower half.
+    Vlan(u32),
+    /// For the messages of a static pseudowire. Mirrors `struct static_key` of `node/bpf/fast.h`.
+    Peer([u8; 40]),
+}
+
+/// Tracks the XDP map keys of the Ethernet pseudowires.
+#[derive(Debug, Default)]
+pub(super) struct Circuits {
+    /// The interfaces that may be trunks. The position of each is its number.
+    trunks: Vec<String>,
+    /// The slot that each key points to. When a pseudowire gets a new session, both sessions can briefly have
+    /// the same key.
+    named: HashMap<CircuitKey, u32>,
+    /// The keys of each pair of slots.
+    keys: HashMap<u32, Vec<CircuitKey>>,
+}
+
+impl Circuits {
+    pub fn on(trunks: &[String]) -> Self {
+        Self {
+            trunks: trunks.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the Ethernet fields to a session's flow entries if it is a pseudowire. Returns `None` if the
+    /// session must use the slow path.
+    pub fn complete(&self, table: &ForwardingTable, session: &Session, mut ways: Ways) -> Option<Ways> {
+        let tunnel = table.tunnel_of(session);
+        let Some(circuit) = table.circuits().get((tunnel.id, session.id)) else {
+            return Some(ways);
+        };
+        let (attachment, wire) = (
+            &circuit.entry.attachment,
+            *table.encapsulation(session).pseudowire()?,
+        );
+        let number = self
+            .trunks
+            .iter()
+            .position(|name| **name == *attachment.trunk)
+            .filter(|_| circuit.is_attached())?;
+        let headers = path_mtu::outer_headers(&tunnel.peer) + wire.send.header_len(wire.transport);
+        let carries_tag = circuit.entry.carries_tag && attachment.vlan.is_some();
+        for way in &mut ways.both {
+            way.inner = (number as u32).to_ne_bytes();
+            way.filters = attachment.vlan.map_or(0, Vlan::get);
+            way.mtu = path_mtu::room(tunnel.shared.path_mtu(), headers as u16);
+            way.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
+        }
+        match circuit.entry.fixed {
+            Some(StaticKey::Id(_, id)) => ways.both[0].ids = id.to_be_bytes(),
+            Some(StaticKey::Keyed(..)) => ways.both[0].ids = [0; 4],
+            None => {}
+        }
+        Some(ways)
+    }
+
+    /// Adds the map keys for a pseudowire whose slots have just been written.
+    pub fn name(&mut self, circuit: &Circuit, ways: &Ways, changes: &mut Vec<Change>) {
+        let (down, pair) = (&ways.both[1], ways.pair());
+        let vlan = CircuitKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
+        let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
+        for (key, slot) in peer.into_iter().chain([(vlan, pair * 2 + 1)]) {
+            self.named.insert(key, slot);
+            self.keys.entry(pair).or_default().push(key);
+            changes.push(Change::Circuit(key, Some(slot)));
+        }
+    }
+
+    /// Removes the keys that still point to a pair of slots.
+    pub fn forget(&mut self, pair: u32, changes: &mut Vec<Change>) {
+        for key in self.keys.remove(&pair).unwrap_or_default() {
+            if self.named.get(&key).is_some_and(|slot| slot / 2 == pair) {
+                self.named.remove(&key);
+                changes.push(Change::Circuit(key, None));
+            }
+        }
+    }
+}
+
+fn peer_key(key: StaticKey) -> CircuitKey {
+    let bytes = |address| match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
+    };
+    let (peer, own, id, port) = match key {
+        StaticKey::Id(peer, id) => (bytes(peer.ip()), [0; 16], id, peer.port()),
+        StaticKey::Keyed(peer, own) => (bytes(peer), bytes(own), 0, 0),
+    };
+    let parts: [&[u8]; 5] = [&peer, &own, &id.to_be_bytes(), &port.to_be_bytes(), &[0; 2]];
+    CircuitKey::Peer(parts.concat().try_into().expect("the parts have 40 bytes"))
+}

@@ -1,0 +1,286 @@
+//! Builds the XDP flow entries of a session.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::{IpAddr, SocketAddr};
+
+use holdfast_protocol::SessionIds;
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use holdfast_protocol::v3::{Format, Transport};
+
+use crate::ip::UDP;
+use crate::ipsec::Protection;
+use crate::rate::{Limit, Membership, Tariff};
+use crate::table::{ForwardingTable, Session};
+use crate::{Encapsulation, header, path_mtu};
+
+/// IPv6 traffic is allowed. This flag and the following ones mirror `enum trait` of `node/bpf/fast.h`.
+const IPV6: u8 = 1;
+const CLAMP: u8 = 2;
+const ONWARD: u8 = 4;
+/// The outer header is IPv6.
+pub const OUTER6: u8 = 8;
+/// The session uses L2TPv3.
+pub const VERSION_3: u8 = 16;
+const OVER_IP: u8 = 32;
+pub(super) const ETHERNET: u8 = 64;
+pub(super) const CARRIES_TAG: u8 = 128;
+
+/// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
+pub const FILTERS_MAX: u16 = 1024;
+
+/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate ([`Ways::membership`]).
+const IS_MEMBER: u32 = 1 << 31;
+/// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
+const IS_POLICED: u32 = 1 << 30;
+
+/// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
+/// IDs are in network byte order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[repr(C)]
+pub struct FlowEntry {
+    /// The subscriber's IPv4 address, or zeros if there is none. With tunnel switching: the local IDs of the
+    /// other leg.
+    pub inner: [u8; 4],
+    /// The LAC's address, if the tunnel uses IPv4.
+    pub lac: [u8; 4],
+    /// The local address, if the tunnel uses IPv4.
+    pub lns: [u8; 4],
+    /// The LAC's port.
+    pub lac_port: [u8; 2],
+    /// Tunnel and session IDs as they appear on the wire: the local IDs upstream, the LAC's IDs downstream.
+    pub ids: [u8; 4],
+    /// The largest packet that reaches the subscriber unfragmented, or the largest frame for the peer.
+    pub mtu: u16,
+    /// Partial checksum of the constant fields of the outer IPv4 header.
+    pub outer_sum: u16,
+    /// The ID of the session's filter set.
+    pub filters: u16,
+    /// Index of this pair of slots.
+    pub session: u32,
+    /// Flags such as [`IPV6`].
+    pub traits: u8,
+    /// The `shift` of the [`Tariff`] in the lower six bits. Above them, in L2TPv3, how many words of [`Extras`] follow the
+    /// Session ID in this direction.
+    pub shift_and_words: u8,
+    /// See [`Tariff`].
+    pub overhead: [u8; 2],
+    /// Packet and byte counters. Only the XDP program writes them.
+    pub counted: [u64; 2],
+    /// See [`crate::counters::FastSlot::until`].
+    pub until: u64,
+    /// See [`Tariff`].
+    pub price: u32,
+    /// See [`Tariff`]. The highest bits are [`IS_MEMBER`] and [`IS_POLICED`].
+    pub burst: u32,
+}
+
+/// The outer IPv6 addresses of a tunnel, with their partial checksum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[repr(C)]
+pub struct Ends6 {
+    /// The LAC's address.
+    pub lac: [u8; 16],
+    /// The local address.
+    pub lns: [u8; 16],
+    /// One's-complement sum of both addresses, in native byte order.
+    pub sum: u32,
+}
+
+/// The cookie and the sublayer of an L2TPv3 session, upstream and then downstream, as they are on the wire.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[repr(C)]
+pub struct Extras(pub [[u8; 12]; 2]);
+
+/// The flow entries of a session: upstream, then downstream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Ways {
+    /// The upstream and the downstream entry, in slot order.
+    pub both: [FlowEntry; 2],
+    /// Present only with [`OUTER6`].
+    pub ends: Option<Ends6>,
+    /// Present only if either direction has a cookie or a sublayer.
+    pub extras: Option<Extras>,
+    /// The session's aggregates.
+    pub membership: Membership,
+    /// The local ID of the session's tunnel.
+    pub tunnel: u16,
+}
+
+impl Ways {
+    /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
+    /// listen port. [`super::circuits::Circuits::complete`] adds the fields of an Ethernet pseudowire.
+    pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
+        let onward = session.shared.onward();
+        let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
+        let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
+        if session.is_anchored() || !(is_plain || onward.is_some()) || !table.is_active(session) {
+            return None;
+        }
+        let tunnel = table.tunnel_of(session);
+        let local = tunnel.local.filter(|_| tunnel.protection == Protection::Plain)?;
+        if ![port, 0].contains(&local.port()) || local.ip().is_unspecified() {
+            return None;
+        }
+        let (outside, ends) = outside(tunnel.peer, local)?;
+        let entry = FlowEntry {
+            lac_port: tunnel.peer.port().to_be_bytes(),
+            ..outside
+        };
+        let (theirs, words, extras, version) = match table.encapsulation(session) {
+            Encapsulation::V2(tunnel, session) => (key((tunnel, session)), [0; 2], None, 0),
+            Encapsulation::V3(wire) if onward.is_some() || wire.receive.sequencing => return None,
+            Encapsulation::V3(wire) => {
+                let [(up, from), (down, to)] = [wire.receive, wire.send].map(extra_words);
+                (
+                    wire.peer_id,
+                    [up, down],
+                    (up + down > 0).then_some(Extras([from, to])),
+                    VERSION_3,
+                )
+            }
+        };
+        let membership = session.shared.buckets.membership();
+        let flags = (u32::from(!membership.is_empty()) * IS_MEMBER)
+            | (u32::from(session.shared.buckets.is_policed()) * IS_POLICED);
+        let ways = |entry| {
+            let (up, down) = (
+                held_to(entry, session.up_limit())?,
+                held_to(entry, session.down_limit())?,
+            );
+            let both = [
+                (up, key((tunnel.id, session.id)), words[0]),
+                (down, theirs, words[1]),
+            ];
+            let both = both.map(|(entry, ids, words): (FlowEntry, u32, u8)| FlowEntry {
+                ids: ids.to_be_bytes(),
+                shift_and_words: entry.shift_and_words | words << 6,
+                traits: entry.traits | version,
+                burst: entry.burst | flags,
+                ..entry
+            });
+            Some(Self {
+                both,
+                ends,
+                extras,
+                membership,
+                tunnel: tunnel.id.get(),
+            })
+        };
+        if let Some(to) = onward {
+            let room = path_mtu::room(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
+            let onward = FlowEntry {
+                inner: key(to).to_be_bytes(),
+                mtu: room.saturating_add(path_mtu::PPP_HEADER as u16),
+                traits: entry.traits | ONWARD,
+                ..entry
+            };
+            return ways(onward);
+        }
+        let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
+        let special = special.iter().filter(|(is_so, _)| *is_so);
+        let entry = FlowEntry {
+            inner: session.address.map_or([0; 4], |address| address.octets()),
+            mtu: session.mtu,
+            filters: session.filters,
+            traits: special.fold(entry.traits, |all, (_, one)| all | one),
+            ..entry
+        };
+        ways(entry)
+    }
+
+    /// Returns a hash for detecting changed entries. It takes a twentieth of the memory of a copy.
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Assigns the entries to the slot pair `pair`.
+    pub(super) fn at(mut self, pair: u32) -> Self {
+        for entry in &mut self.both {
+            entry.session = pair;
+        }
+        self
+    }
+
+    /// Returns the index of the entries' slot pair.
+    pub fn pair(&self) -> u32 {
+        self.both[0].session
+    }
+}
+
+/// Adds a rate limit to `entry`. Returns `None` if the XDP program cannot represent the limit.
+fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
+    let Some(limit) = limit else { return Some(entry) };
+    let Tariff {
+        price,
+        shift,
+        burst,
+        overhead,
+    } = limit.tariff()?;
+    Some(FlowEntry {
+        price,
+        shift_and_words: shift,
+        overhead,
+        burst,
+        ..entry
+    })
+}
+
+/// Returns the length in words and the bytes of the cookie and an all-zero sublayer. A packet whose sublayer
+/// has any bit set takes the slow path.
+fn extra_words(format: Format) -> (u8, [u8; 12]) {
+    let (cookie, mut bytes) = (format.cookie.as_bytes(), [0; 12]);
+    bytes[..cookie.len()].copy_from_slice(cookie);
+    (cookie.len() as u8 / 4 + u8::from(format.sublayer), bytes)
+}
+
+fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>)> {
+    let (protocol, traits) = match header::transport(&lac) {
+        Transport::Udp => (UDP, 0),
+        Transport::Ip => (IP_PROTOCOL, OVER_IP),
+    };
+    match (lac.ip(), lns.ip()) {
+        (IpAddr::V4(lac), IpAddr::V4(lns)) => {
+            let (lac, lns) = (lac.octets(), lns.octets());
+            const TTL: u8 = 64;
+            let fixed = [0x45, 0, TTL, protocol];
+            let entry = FlowEntry {
+                lac,
+                lns,
+                traits,
+                outer_sum: fold(sum(&lac) + sum(&lns) + sum(&fixed)),
+                ..FlowEntry::default()
+            };
+            Some((entry, None))
+        }
+        (IpAddr::V6(lac), IpAddr::V6(lns)) => {
+            let (lac, lns) = (lac.octets(), lns.octets());
+            let sum = fold(sum(&lac) + sum(&lns)).into();
+            let entry = FlowEntry {
+                traits: traits | OUTER6,
+                ..FlowEntry::default()
+            };
+            Some((entry, Some(Ends6 { lac, lns, sum })))
+        }
+        _ => None,
+    }
+}
+
+/// Sums 16-bit words in native byte order.
+fn sum(octets: &[u8]) -> u32 {
+    let words = octets.chunks_exact(2);
+    words
+        .map(|word| u32::from(u16::from_ne_bytes([word[0], word[1]])))
+        .sum()
+}
+
+fn fold(sum: u32) -> u16 {
+    let sum = (sum & 0xffff) + (sum >> 16);
+    (sum + (sum >> 16)) as u16
+}
+
+/// Packs the tunnel ID and the session ID in the order of the L2TP header.
+pub(super) fn key((tunnel, session): SessionIds) -> u32 {
+    u32::from(tunnel.get()) << 16 | u32::from(session.get())
+}

@@ -1,0 +1,218 @@
+//! Runs the normal configuration validation on a draft, and removes the values that it rejects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use holdfast_config::{Config, LoadError, Mistake};
+
+use super::draft::{Draft, DraftTable, Setting};
+use super::source::Origin;
+use super::{Format, write};
+
+/// The maximum number of validation rounds. An invalid value hides errors between values, so several rounds
+/// are needed, but never this many.
+const ROUNDS: usize = 16;
+/// If one of these keys is rejected, its whole table is removed.
+const NEEDED: [&str; 7] = [
+    "name",
+    "password",
+    "secret",
+    "rules",
+    "endpoints",
+    "users",
+    "unit",
+];
+
+/// Keys of accel-ppp's users that may hold part of a password (see `accel_ppp::secrets`). Each has a message
+/// that replaces the validation error, which would show the value.
+const UNSHOWN: [(&str, &str); 3] = [
+    (
+        "address",
+        "the address cannot be assigned to a subscriber, or another user has it; this user gets an address \
+         from a pool",
+    ),
+    ("pool", "names a [[pool]] that does not exist"),
+    ("policy", "names a [[policy]] that does not exist"),
+];
+
+/// The section, key and list element that an error refers to. The order is that of the file.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyPath {
+    section: String,
+    /// Index among the tables of the section.
+    table: usize,
+    key: Option<String>,
+    /// Index in the key's list.
+    element: Option<usize>,
+}
+
+/// What was removed from the draft for one error.
+enum Taken {
+    /// The whole table.
+    Table(Origin),
+    /// Some values of the table.
+    Values(Vec<Origin>),
+}
+
+/// Removes the imported values that fail validation. Returns the remaining errors, which only the user can
+/// fix.
+pub fn remove_rejected(draft: &mut Draft, format: Format, names: &[String], target: &Path) -> Vec<Mistake> {
+    let mut rounds = 0;
+    loop {
+        draft.sort_left();
+        let text = write::file(draft, format, names);
+        let mistakes = match Config::parse_to_check(target, &text) {
+            Ok(_) => return Vec::new(),
+            Err(LoadError::Mistakes(mistakes)) if format == Format::AccelPpp => {
+                mistakes.into_iter().map(without_value).collect()
+            }
+            Err(LoadError::Mistakes(mistakes)) => mistakes,
+            Err(LoadError::Read { .. }) => unreachable!("parsing a text reads no file"),
+        };
+        rounds += 1;
+        if rounds == ROUNDS || !take_out(draft, &mistakes) {
+            return mistakes;
+        }
+    }
+}
+
+fn without_value(mut mistake: Mistake) -> Mistake {
+    let key = mistake
+        .key
+        .strip_prefix("user[")
+        .and_then(|key| key.split_once("]."));
+    let reason = key.and_then(|(_, key)| UNSHOWN.iter().find(|(name, _)| *name == key));
+    if let Some((_, reason)) = reason {
+        mistake.text = (*reason).to_owned();
+    }
+    mistake
+}
+
+/// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
+/// removed.
+fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
+    let key_paths: BTreeMap<KeyPath, &str> = mistakes
+        .iter()
+        .filter_map(|mistake| Some((key_path(&mistake.key)?, mistake.text.as_str())))
+        .collect();
+    let mut tables: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (index, table) in draft.tables.iter().enumerate() {
+        tables.entry(table.section).or_default().push(index);
+    }
+    let (mut gone, mut left) = (BTreeSet::new(), Vec::new());
+    // Iterate backwards, so that a removal does not shift the remaining list indices.
+    for (key_path, why) in key_paths.into_iter().rev() {
+        let index = tables
+            .get(key_path.section.as_str())
+            .and_then(|all| all.get(key_path.table));
+        let Some(index) = index.copied().filter(|index| !gone.contains(index)) else {
+            continue;
+        };
+        let table = &mut draft.tables[index];
+        let whole = table.origin.clone();
+        let origins = match take_from(table, &key_path) {
+            Taken::Values(origins) => origins,
+            Taken::Table(origin) => {
+                gone.insert(index);
+                vec![origin]
+            }
+        };
+        let is_there = !gone.contains(&index);
+        left.extend(origins.into_iter().map(|origin| {
+            // Name the key if the rest of the source line is still imported.
+            let part = key_path
+                .key
+                .as_ref()
+                .filter(|_| is_there && whole.as_ref() == Some(&origin));
+            let part = part.map_or_else(String::new, |key| format!("{key} "));
+            (origin, format!("{part}left out: {why}"))
+        }));
+    }
+    let mut indices = 0..;
+    draft
+        .tables
+        .retain(|_| indices.next().is_some_and(|index| !gone.contains(&index)));
+    let took = !left.is_empty();
+    left.into_iter().for_each(|(origin, why)| draft.warn(origin, why));
+    took
+}
+
+fn take_from(table: &mut DraftTable, key_path: &KeyPath) -> Taken {
+    let key = key_path.key.as_deref();
+    if let Some(origin) = table.origin.as_ref()
+        && key.is_none_or(|key| NEEDED.contains(&key))
+    {
+        return Taken::Table(origin.clone());
+    }
+    let at = table.entries.iter().position(|entry| Some(entry.key) == key);
+    let Some(at) = at else {
+        return Taken::Values(Vec::new());
+    };
+    let entry = &mut table.entries[at];
+    if let Some(origin) = table.origin.as_ref().filter(|_| entry.items().is_empty()) {
+        return Taken::Table(origin.clone());
+    }
+    let element = key_path.element.filter(|element| *element < entry.items().len());
+    let origins: Vec<Origin> = match element {
+        Some(element) => entry.items()[element].origin.clone().into_iter().collect(),
+        None => entry
+            .items()
+            .iter()
+            .filter_map(|item| item.origin.clone())
+            .collect(),
+    };
+    if !origins.is_empty() {
+        match (&mut entry.setting, element) {
+            (Setting::List(items), Some(element)) => drop(items.remove(element)),
+            _ => drop(table.entries.remove(at)),
+        }
+    }
+    Taken::Values(origins)
+}
+
+/// Parses an error's key, such as `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]` or `lac[1]`. Returns
+/// `None` if the error is about a missing section.
+fn key_path(path: &str) -> Option<KeyPath> {
+    let indexed = |part: &str| match part.split_once('[') {
+        None => Some((part.to_owned(), None)),
+        Some((name, rest)) => Some((name.to_owned(), Some(rest.strip_suffix(']')?.parse().ok()?))),
+    };
+    let (section, rest) = path.split_once('.').unwrap_or((path, ""));
+    let (section, table) = indexed(section)?;
+    let (key, element) = match rest {
+        "" if table.is_none() => return None,
+        "" => (None, None),
+        key => indexed(key).map(|(key, element)| (Some(key), element))?,
+    };
+    Some(KeyPath {
+        section,
+        table: table.unwrap_or(0),
+        key,
+        element,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_of_mistakes_are_understood() {
+        let key_path = |path| {
+            key_path(path).map(|key_path| (key_path.section, key_path.table, key_path.key, key_path.element))
+        };
+        let found = |section: &str, table, key: &str, element| {
+            let key = (!key.is_empty()).then(|| key.to_owned());
+            Some((section.to_owned(), table, key, element))
+        };
+        assert_eq!(key_path("ppp.mru"), found("ppp", 0, "mru", None));
+        assert_eq!(key_path("user[2].password"), found("user", 2, "password", None));
+        assert_eq!(
+            key_path("pool[1].prefixes[3]"),
+            found("pool", 1, "prefixes", Some(3))
+        );
+        assert_eq!(key_path("lac[1]"), found("lac", 1, "", None));
+        assert_eq!(key_path("user"), None);
+        assert_eq!(key_path(""), None);
+    }
+}

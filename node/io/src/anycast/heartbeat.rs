@@ -1,0 +1,135 @@
+//! Sends heartbeats to the parent process and to the watch process, as long as the node can forward.
+//!
+//! The heartbeats stop while a packet thread hangs. A hung thread of the control plane only makes the node the route of
+//! last resort (`watchers/health.rs`), until it is time for a restart ([`Pulses::fatal`]).
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use nix::net::if_::if_indextoname;
+
+use super::parent_process::Leash;
+use super::watch_socket::ToWatch;
+use super::watchdog::{BEAT, Beat};
+use crate::{Pulses, TunLink, clock};
+
+const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
+
+/// Handle of the heartbeat thread. Dropping it sends a shutdown message and stops the thread.
+#[derive(Debug)]
+pub struct Heartbeat {
+    restored: Arc<AtomicU64>,
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Heartbeat {
+    /// Starts sending heartbeats to the parent process (over `leash`) and to the watch process, as long as no
+    /// thread in `pulses` is hung. Sets `link` up again after either process has set it down.
+    ///
+    /// # Errors
+    /// The thread cannot be started, or the interface does not exist.
+    pub fn start(leash: Leash, link: TunLink, pulses: Arc<Pulses>) -> io::Result<Self> {
+        let device = if_indextoname(link.index())?;
+        let restored = Arc::new(AtomicU64::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
+        let mut beating = Beating {
+            leash,
+            watch: ToWatch::new(&device.to_string_lossy()),
+            link,
+            pulses,
+            restored: restored.clone(),
+            down: false,
+            late: false,
+        };
+        let stopped = stop.clone();
+        let thread = std::thread::Builder::new().name("heart".into()).spawn(move || {
+            while !stopped.load(Ordering::Relaxed) {
+                beating.once(clock::since_boot());
+                std::thread::park_timeout(BEAT);
+            }
+            beating.leash.farewell();
+            beating.watch.farewell();
+        })?;
+        Ok(Self {
+            restored,
+            stop,
+            thread: Some(thread),
+        })
+    }
+
+    /// Returns a counter of how often the link was set up again. Its routes must be re-added each time.
+    pub fn restored(&self) -> Arc<AtomicU64> {
+        self.restored.clone()
+    }
+}
+
+impl Drop for Heartbeat {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            let _ = thread.join();
+        }
+    }
+}
+
+struct Beating {
+    leash: Leash,
+    watch: ToWatch,
+    link: TunLink,
+    pulses: Arc<Pulses>,
+    restored: Arc<AtomicU64>,
+    /// The parent or watch process has set the link down, and it has not been restored yet.
+    down: bool,
+    /// A hung thread has already been logged.
+    late: bool,
+}
+
+impl Beating {
+    fn once(&mut self, now: Duration) {
+        if let Some((thread, silent)) = self.pulses.fatal(now) {
+            if !self.late {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    thread,
+                    silent_ms = silent.as_millis() as u64,
+                    "hangs; no beat for the parent process (heartbeats stop until this thread runs again)"
+                );
+            }
+            self.late = true;
+            return;
+        }
+        self.late = false;
+        let beat = Beat {
+            interface: self.link.index(),
+            is_indispensable: self.pulses.condition().is_indispensable,
+        };
+        self.leash.beat(beat);
+        self.watch.beat(beat);
+        self.pulses.set_watched(now, self.watch.is_connected());
+        // Rely on their notifications, not on our own timing: they may have set the link down just before
+        // this heartbeat.
+        self.down |= self.leash.link_was_set_down();
+        self.down |= self.watch.link_was_set_down();
+        if !self.down {
+            return;
+        }
+        match self.link.restore() {
+            Ok(()) => {
+                self.down = false;
+                self.restored.fetch_add(1, Ordering::Release);
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "the TUN link was set down while the daemon was stalled; the link is up again"
+                );
+            }
+            Err(error) => {
+                tracing::error!(target: LOG_TARGET, "cannot set the TUN link up again after the daemon was stalled: {error}")
+            }
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! The watch process (`holdfast anycast watch`), which runs next to BIRD and withdraws the routes of a frozen daemon.
+//!
+//! The parent process takes a hung daemon off the network. But a paused container or a frozen cgroup freezes both of
+//! them, while BIRD keeps announcing from its own container. The watch process therefore runs where BIRD runs, and
+//! shares only the network namespace with the daemon. It receives the same heartbeats over its own connection
+//! ([`watch_socket`](super::watch_socket)), waits slightly longer than the parent process, and then sets the TUN link down. It never
+//! kills a process, and its own exit changes nothing.
+//!
+//! A watch process that starts while the daemon is already frozen has received no heartbeat, and does nothing.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::Signal;
+use nix::sys::signalfd::SignalFd;
+
+use super::parent_process::until;
+use super::watch_socket::{self, FromServer, Listener, Word};
+use super::watchdog::{Action, Beat, Patience, Watch};
+use crate::clock;
+use crate::netlink::Netlink;
+use crate::process::auxiliary_process::{self, say};
+
+/// No interface has this index.
+const NO_INTERFACE: u32 = i32::MAX as u32;
+
+/// A fatal error of the watch process.
+#[derive(Debug, thiserror::Error)]
+pub enum WatchError {
+    /// Root or this user already runs a watch process for the device.
+    #[error(
+        "TUN device {device} already has a watch process, which listens on @{} in this network namespace. \
+         Only one is needed; to replace it, find it with \"ss -xlp\" and stop it first",
+        watch_socket::name(device)
+    )]
+    Taken {
+        /// The name of the TUN device.
+        device: String,
+    },
+    /// The process lacks the permission to set a link down.
+    #[error(
+        "no permission to set a link down: the watch process needs CAP_NET_ADMIN in the daemon's network \
+         namespace"
+    )]
+    NotPermitted,
+    /// A system call failed unexpectedly.
+    #[error("the watch process failed: {step}: {source}")]
+    Io {
+        /// The operation that failed.
+        step: &'static str,
+        /// The operating system's error.
+        source: io::Error,
+    },
+}
+
+struct Beside {
+    device: String,
+    listener: Listener,
+    server: Option<FromServer>,
+    /// A connection that has sent no heartbeat yet. It may be a second watch process that only checks whether
+    /// this one exists.
+    newcomer: Option<FromServer>,
+    /// Whether the daemon's connection has been logged.
+    greeted: bool,
+    /// Whether a connection from another user has been logged. That is logged only once.
+    refused: bool,
+    watch: Watch,
+    netlink: Netlink,
+    /// The index of the daemon's TUN device, from its heartbeats.
+    interface: u32,
+    /// The time of the last heartbeat before the link was set down. Cleared by the next heartbeat.
+    silent_since: Option<Duration>,
+    heard: Duration,
+}
+
+/// Monitors the daemon with this TUN device until SIGTERM or SIGINT.
+///
+/// Must be called before any thread is started.
+///
+/// # Errors
+/// The watch process cannot start or continue.
+pub fn run(device: &str) -> Result<(), WatchError> {
+    let signals =
+        auxiliary_process::signals([Signal::SIGTERM, Signal::SIGINT]).map_err(failed("signalfd"))?;
+    let netlink = permitted_netlink()?;
+    let listener = Listener::open(device).map_err(|source| match source.kind() {
+        io::ErrorKind::AddrInUse => WatchError::Taken {
+            device: device.to_owned(),
+        },
+        _ => WatchError::Io {
+            step: "listening for the daemon",
+            source,
+        },
+    })?;
+    let now = clock::since_boot();
+    let mut beside = Beside {
+        device: device.to_owned(),
+        listener,
+        server: None,
+        newcomer: None,
+        greeted: false,
+        refused: false,
+        watch: Watch::new(Patience::BESIDE_BIRD, now),
+        netlink,
+        interface: 0,
+        silent_since: None,
+        heard: now,
+    };
+    say(format_args!(
+        "waiting for heartbeats from the daemon with TUN device {device} in this network namespace"
+    ));
+    beside.serve(&signals)
+}
+
+/// Opens a netlink socket and verifies that it may set links down. The test uses a nonexistent interface,
+/// because the kernel checks the permission first.
+fn permitted_netlink() -> Result<Netlink, WatchError> {
+    let io = |source| WatchError::Io {
+        step: "netlink",
+        source,
+    };
+    let mut netlink = Netlink::open().map_err(io)?;
+    match netlink.set_link(NO_INTERFACE, false) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(WatchError::NotPermitted),
+        _ => Ok(netlink),
+    }
+}
+
+impl Beside {
+    /// Runs the main loop until a signal arrives.
+    fn serve(&mut self, signals: &SignalFd) -> Result<(), WatchError> {
+        loop {
+            self.sleep(signals)?;
+            if signals.read_signal().map_err(failed("signalfd"))?.is_some() {
+                return Ok(());
+            }
+            // Process received heartbeats before checking the timeout.
+            self.accept();
+            self.hear();
+            self.hear_newcomer();
+            self.watch.handle_timeout(clock::since_boot());
+            match self.watch.poll_output() {
+                Some(Action::LinkDown) => self.set_link_down(),
+                // The watch process has no kill timeout.
+                Some(Action::Kill) | None => {}
+            }
+        }
+    }
+
+    /// Blocks until a descriptor is readable or the next timeout is due.
+    fn sleep(&self, signals: &SignalFd) -> Result<(), WatchError> {
+        let mut fds = vec![
+            PollFd::new(signals.as_fd(), PollFlags::POLLIN),
+            PollFd::new(self.listener.as_fd(), PollFlags::POLLIN),
+        ];
+        let servers = self.server.iter().chain(&self.newcomer);
+        fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
+        match poll(&mut fds, until(self.watch.poll_timeout())) {
+            Ok(_) | Err(Errno::EINTR) => Ok(()),
+            Err(error) => Err(failed("poll")(error)),
+        }
+    }
+
+    /// Accepts one connection per loop iteration, so that a connection flood cannot starve the heartbeats.
+    fn accept(&mut self) {
+        match self.listener.accept() {
+            // A daemon whose connection is dropped here reconnects with its next heartbeat.
+            Some(Ok(newcomer)) => {
+                self.hear_newcomer();
+                self.newcomer = Some(newcomer);
+            }
+            Some(Err(uid)) if !self.refused => {
+                self.refused = true;
+                say(format_args!(
+                    "ignoring a process of user {uid}, which is neither root nor the user of this watch \
+                     process; if that process is the daemon, run the watch process as the same user"
+                ));
+            }
+            Some(Err(_)) | None => {}
+        }
+    }
+
+    fn hear(&mut self) {
+        while let Some(server) = &self.server {
+            match server.hear() {
+                None => return,
+                Some(Word::Beat(beat)) => self.handle_beat(beat),
+                Some(Word::Farewell) => {
+                    // The TUN device disappears with the daemon, so there is nothing to do or log.
+                    self.watch.handle_farewell();
+                    self.silent_since = None;
+                    self.server = None;
+                }
+            }
+        }
+    }
+
+    /// Reads from the pending connection. A daemon reconnects only after its previous connection or process
+    /// has ended, so the first heartbeat makes this connection replace the old one.
+    fn hear_newcomer(&mut self) {
+        match self.newcomer.as_ref().and_then(FromServer::hear) {
+            None => {}
+            Some(Word::Farewell) => self.newcomer = None,
+            Some(Word::Beat(beat)) => {
+                self.hear();
+                (self.server, self.greeted) = (self.newcomer.take(), false);
+                self.handle_beat(beat);
+            }
+        }
+    }
+
+    fn handle_beat(&mut self, beat: Beat) {
+        self.interface = beat.interface;
+        self.heard = clock::since_boot();
+        self.watch.handle_beat(self.heard, beat);
+        self.greet();
+    }
+
+    /// Logs the first heartbeat of a connection, and the resumption of heartbeats after a timeout.
+    fn greet(&mut self) {
+        if let Some(since) = self.silent_since.take() {
+            let seconds = (self.heard - since).as_secs_f64();
+            say(format_args!(
+                "heartbeats resumed after {seconds:.1} s; the daemon will set its link up again"
+            ));
+        }
+        let Some(server) = self.server.as_ref().filter(|_| !self.greeted) else {
+            return;
+        };
+        self.greeted = true;
+        let device = &self.device;
+        match server.pid {
+            // The daemon is in another PID namespace.
+            0 => say(format_args!(
+                "receiving heartbeats from the daemon with TUN device {device}"
+            )),
+            pid => say(format_args!(
+                "receiving heartbeats from the daemon with TUN device {device}, process {pid}"
+            )),
+        }
+    }
+
+    fn set_link_down(&mut self) {
+        let outcome = self.netlink.set_link(self.interface, false);
+        if let Some(server) = &self.server {
+            server.tell_link_is_down();
+        }
+        self.silent_since = Some(self.heard);
+        let silence = self.watch.silence().as_millis();
+        let device = &self.device;
+        match outcome {
+            Ok(()) => say(format_args!(
+                "the server has been silent for {silence} ms (no heartbeat from the daemon): link {device} \
+                 was set down, so the routers send its traffic to other nodes"
+            )),
+            Err(error) => say(format_args!(
+                "the server has been silent for {silence} ms (no heartbeat from the daemon), but link \
+                 {device} could not be set down: {error}"
+            )),
+        }
+    }
+}
+
+fn failed(step: &'static str) -> impl Fn(Errno) -> WatchError {
+    move |error| WatchError::Io {
+        step,
+        source: error.into(),
+    }
+}

@@ -1,0 +1,318 @@
+//! The connection between the daemon and the watch process. As with the parent process, heartbeats go in one direction
+//! and "link is down" notifications in the other.
+//!
+//! The connection is a [local socket](crate::process::unix_socket) that is named after the TUN interface. The watch process
+//! listens and the daemon connects, so either may start first or restart. Each end checks the other's user: a fake
+//! daemon could send heartbeats for a dead one, and a fake watch process could make the daemon restore its link
+//! repeatedly.
+
+use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::thread::JoinHandle;
+
+use socket2::Socket;
+
+use super::parent_process::LINK_IS_DOWN;
+use super::watchdog::Beat;
+use crate::process::unix_socket::{self, Search, is_ours, peer};
+
+const LOG_TARGET: &str = "holdfast::anycast::line";
+
+/// Number of heartbeats (one second) between searches for a watch process that could not bind its default
+/// socket name.
+const BEATS_PER_SEARCH: u32 = 10;
+
+/// The daemon's connection to the watch process.
+#[derive(Debug)]
+pub struct ToWatch {
+    name: String,
+    socket: Option<Socket>,
+    /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the network. So it has its own thread.
+    search: Option<JoinHandle<Search>>,
+    /// Heartbeats until the next search.
+    search_in: u32,
+    /// Another user's listener has been logged.
+    refused: bool,
+}
+
+/// The watch process's listening socket.
+#[derive(Debug)]
+pub struct Listener {
+    socket: Socket,
+}
+
+/// The watch process's end of a connection from a daemon.
+#[derive(Debug)]
+pub struct FromServer {
+    socket: Socket,
+    /// The daemon's process ID, or 0 if it is in another PID namespace.
+    pub pid: i32,
+}
+
+/// A message from the daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Word {
+    /// A heartbeat.
+    Beat(Beat),
+    /// The daemon is shutting down or has exited.
+    Farewell,
+}
+
+/// Returns the abstract socket name for this TUN device, without the leading NUL byte.
+pub fn name(device: &str) -> String {
+    format!("holdfast-watch-{device}")
+}
+
+impl ToWatch {
+    /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
+    pub fn new(device: &str) -> Self {
+        Self {
+            name: name(device),
+            socket: None,
+            search: None,
+            search_in: 0,
+            refused: false,
+        }
+    }
+
+    /// Whether a watch process receives the heartbeats.
+    pub fn is_connected(&self) -> bool {
+        self.socket.is_some()
+    }
+
+    /// Sends a heartbeat. Never blocks.
+    pub fn beat(&mut self, beat: Beat) {
+        // Collect the search result even while connected, so that an unneeded connection is closed.
+        let found = self.finish_search();
+        if self.socket.is_none() {
+            self.socket = found.or_else(|| self.connect());
+        }
+        self.say(beat);
+    }
+
+    /// Notifies the watch process that the daemon and its TUN device are going away.
+    pub fn farewell(&self) {
+        self.say(Beat::FAREWELL);
+    }
+
+    /// Returns whether the watch process has set the link down since the last call.
+    pub fn link_was_set_down(&mut self) -> bool {
+        let mut said = false;
+        let mut message = [0; 8];
+        while let Some(mut socket) = self.socket.as_ref() {
+            match socket.read(&mut message) {
+                // The watch process has exited. All its messages have been read.
+                Ok(0) => self.socket = None,
+                Ok(_) => said = true,
+                Err(error) => match error.kind() {
+                    io::ErrorKind::WouldBlock => break,
+                    // The watch process exited with unread heartbeats. The kernel reports that once, ahead of
+                    // any queued messages.
+                    io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted => {}
+                    _ => self.socket = None,
+                },
+            }
+        }
+        said
+    }
+
+    fn say(&self, beat: Beat) {
+        if let Some(socket) = &self.socket {
+            // Ignore errors: a full socket means that the watch process is not reading, and a closed one is
+            // detected on the next read.
+            let _ = socket.send(&beat.encode());
+        }
+    }
+
+    /// Connects to the default socket name, unless a search is running: a watch process of an earlier release
+    /// treats a second connection as a new daemon.
+    fn connect(&mut self) -> Option<Socket> {
+        if self.search.is_some() {
+            return None;
+        }
+        let socket = unix_socket::find_at_once(&self.name);
+        self.search_in = self.search_in.saturating_sub(1);
+        if socket.is_none() && self.search_in == 0 {
+            self.search_in = BEATS_PER_SEARCH;
+            let (name, thread) = (self.name.clone(), std::thread::Builder::new());
+            let search = move || unix_socket::find(&name, is_ours);
+            // If no thread can be started now, the next search tries again.
+            self.search = thread.name("find-watch".into()).spawn(search).ok();
+        }
+        socket
+    }
+
+    fn finish_search(&mut self) -> Option<Socket> {
+        let search = self.search.take_if(|search| search.is_finished())?.join().ok()?;
+        match (&search.found, search.other_users.first()) {
+            (None, Some(uid)) if !self.refused => {
+                self.refused = true;
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    uid,
+                    "ignoring a process of another user that listens on the watch socket; if it is \
+                     \"holdfast anycast watch\", run it as the daemon's user"
+                );
+            }
+            (Some(_), _) => self.refused = false,
+            (None, _) => {}
+        }
+        search.found
+    }
+}
+
+impl Listener {
+    /// Listens for the daemon with this TUN device.
+    ///
+    /// # Errors
+    /// `AddrInUse` if root or this user already runs a watch process for the device.
+    pub fn open(device: &str) -> io::Result<Self> {
+        unix_socket::listen(&name(device)).map(|socket| Self { socket })
+    }
+
+    /// Accepts the next connection. A connection from another user is closed, and `Err` holds that user's ID.
+    pub fn accept(&self) -> Option<Result<FromServer, u32>> {
+        let (socket, _) = self.socket.accept().ok()?;
+        socket.set_nonblocking(true).ok()?;
+        let (uid, pid) = peer(&socket).ok()?;
+        Some(if is_ours(uid) {
+            Ok(FromServer { socket, pid })
+        } else {
+            Err(uid)
+        })
+    }
+}
+
+impl FromServer {
+    /// Returns the next received message, without blocking.
+    pub fn hear(&self) -> Option<Word> {
+        let mut message = [0; Beat::BYTES];
+        match (&self.socket)
+            .read(&mut message)
+            .map(|length| Beat::decode(&message[..length]))
+        {
+            Ok(Some(beat)) if beat != Beat::FAREWELL => Some(Word::Beat(beat)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            // The connection is closed, or the peer is not a Holdfast daemon.
+            Ok(_) | Err(_) => Some(Word::Farewell),
+        }
+    }
+
+    /// Notifies the daemon that its link was set down.
+    pub fn tell_link_is_down(&self) {
+        // If the socket is full, it already holds this message.
+        let _ = self.socket.send(&LINK_IS_DOWN);
+    }
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+impl AsFd for FromServer {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A name that no other test has.
+    fn device(role: &str) -> String {
+        format!("{role}-{}", std::process::id())
+    }
+
+    fn accepted(listener: &Listener) -> FromServer {
+        let server = listener.accept().expect("it has connected");
+        server.expect("it is our own user's")
+    }
+
+    /// Sends heartbeats until one has arrived; a search may take some.
+    fn connected(server: &mut ToWatch, listener: &Listener) -> FromServer {
+        for _ in 0..60_000 {
+            server.beat(Beat::of(7));
+            if server.socket.is_some() {
+                return accepted(listener);
+            }
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        panic!("the server does not find the watch");
+    }
+
+    #[test]
+    fn a_watch_whose_name_is_taken_is_found() {
+        let device = device("squatted");
+        let taken = unix_socket::open().expect("a socket");
+        let address = unix_socket::address(&name(&device)).expect("a name");
+        taken.bind(&address).expect("the name is free");
+        let listener = Listener::open(&device).expect("it uses another name");
+        let watch = connected(&mut ToWatch::new(&device), &listener);
+        assert_eq!(watch.hear(), Some(Word::Beat(Beat::of(7))));
+    }
+
+    #[test]
+    fn beats_go_one_way_and_the_news_the_other() {
+        let device = device("news");
+        let listener = Listener::open(&device).expect("the name is free");
+        let mut server = ToWatch::new(&device);
+        assert!(listener.accept().is_none());
+        server.beat(Beat::of(7));
+        server.beat(Beat::of(8));
+        let watch = accepted(&listener);
+        assert_eq!(watch.pid, std::process::id() as i32);
+        assert_eq!(
+            [watch.hear(), watch.hear(), watch.hear()],
+            [Some(Word::Beat(Beat::of(7))), Some(Word::Beat(Beat::of(8))), None]
+        );
+        assert!(!server.link_was_set_down());
+        watch.tell_link_is_down();
+        assert!(server.link_was_set_down());
+        assert!(!server.link_was_set_down());
+        server.farewell();
+        assert_eq!(watch.hear(), Some(Word::Farewell));
+        drop(server);
+        assert_eq!(watch.hear(), Some(Word::Farewell));
+    }
+
+    #[test]
+    fn either_end_may_come_first_and_again() {
+        let device = device("again");
+        let mut server = ToWatch::new(&device);
+        server.beat(Beat::of(7));
+        assert!(!server.link_was_set_down(), "nobody listens");
+        for _ in 0..2 {
+            let listener = Listener::open(&device).expect("the name is free again");
+            let watch = connected(&mut server, &listener);
+            // The last notification arrives even though the watch process exits with an unread heartbeat.
+            watch.tell_link_is_down();
+            drop((watch, listener));
+            assert!(server.link_was_set_down());
+            assert!(!server.link_was_set_down());
+        }
+    }
+
+    #[test]
+    fn a_watch_that_does_not_read_stops_nobody() {
+        let device = device("deaf");
+        let listener = Listener::open(&device).expect("the name is free");
+        let mut server = ToWatch::new(&device);
+        for _ in 0..10_000 {
+            server.beat(Beat::of(7));
+        }
+        let mut others: Vec<_> = (0..100).map(|_| ToWatch::new(&device)).collect();
+        others.iter_mut().for_each(|other| other.beat(Beat::of(7)));
+        drop(listener);
+    }
+
+    #[test]
+    fn a_name_is_taken_once() {
+        let device = device("taken");
+        let _first = Listener::open(&device).expect("the name is free");
+        let second = Listener::open(&device).expect_err("it is taken");
+        assert_eq!(second.kind(), io::ErrorKind::AddrInUse);
+    }
+}

@@ -1,0 +1,296 @@
+//! The heartbeat timeout state machine of the parent process and the watch process. It does no I/O: it takes the time
+//! and returns an action.
+//!
+//! ```text
+//!               heartbeat          timeout -> set the link down            long timeout -> kill
+//!   Unheard ----------------> Alive --------------------------------> Silent -------------------> Killed
+//!                               ^                                       |
+//!                               +-------------- heartbeat --------------+
+//! ```
+//!
+//! [`Patience`] holds the timeouts. None applies before the first heartbeat: a starting daemon has no TUN interface
+//! yet, and replaying a long log can take any time. If the monitoring process was itself delayed, it restarts the
+//! timeout, but only once.
+
+use std::time::Duration;
+
+/// The interval between the heartbeats of a healthy daemon.
+pub const BEAT: Duration = Duration::from_millis(100);
+/// If a timeout is handled more than this late, the monitoring process was itself delayed.
+const LATE: Duration = Duration::from_millis(50);
+
+/// The heartbeat timeout of a node that no other can replace. If all members stall, withdrawing each in turn
+/// only adds outages.
+const INDISPENSABLE_SILENCE: Duration = Duration::from_secs(3);
+
+/// The contents of a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Beat {
+    /// The index of the daemon's TUN device.
+    pub interface: u32,
+    /// See [`crate::Condition`].
+    pub is_indispensable: bool,
+}
+
+impl Beat {
+    /// Maximum length of an encoded message.
+    pub(super) const BYTES: usize = 5;
+    /// The message that a daemon sends when it shuts down. No interface has index 0.
+    pub(super) const FAREWELL: Self = Self::of(0);
+
+    /// The heartbeat of a node that other nodes can replace.
+    pub const fn of(interface: u32) -> Self {
+        Self {
+            interface,
+            is_indispensable: false,
+        }
+    }
+
+    /// Encodes the message. A watch process of an earlier release reads only the first four bytes.
+    pub(super) fn encode(self) -> [u8; Self::BYTES] {
+        let [a, b, c, d] = self.interface.to_ne_bytes();
+        [a, b, c, d, self.is_indispensable.into()]
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Option<Self> {
+        let (interface, flag) = message.split_first_chunk()?;
+        Some(Self {
+            interface: u32::from_ne_bytes(*interface),
+            is_indispensable: flag == [1],
+        })
+    }
+}
+
+/// The heartbeat timeouts of a monitoring process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Patience {
+    /// The time without heartbeats after which the link is set down.
+    pub silence: Duration,
+    /// The time without heartbeats after which the daemon is killed. `None` means never.
+    pub dead: Option<Duration>,
+}
+
+impl Patience {
+    /// The timeouts of the parent process, which sets the link down after three missed heartbeats.
+    pub const PARENT: Self = Self {
+        silence: Duration::from_millis(300),
+        dead: Some(Duration::from_secs(60)),
+    };
+    /// The timeouts of the watch process. It waits for five missed heartbeats, so that the parent process
+    /// acts first if it can.
+    pub const BESIDE_BIRD: Self = Self {
+        silence: Duration::from_millis(500),
+        dead: None,
+    };
+}
+
+/// The action to take after a timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Set the link down and notify the daemon.
+    LinkDown,
+    /// Kill the daemon.
+    Kill,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Unheard,
+    Alive,
+    Silent,
+    Killed,
+}
+
+/// Tracks a daemon's heartbeats and detects timeouts.
+#[derive(Debug)]
+pub struct Watch {
+    patience: Patience,
+    state: State,
+    /// The start of the current timeout: the last heartbeat, or this process's own late wake-up.
+    heard: Duration,
+    /// Whether the current timeout has been restarted. That happens only once, so that it still fires on an
+    /// overloaded machine.
+    extended: bool,
+    /// The flag from the last heartbeat.
+    is_indispensable: bool,
+    order: Option<Action>,
+}
+
+impl Watch {
+    /// Creates the state for a daemon that has not sent a heartbeat yet.
+    pub fn new(patience: Patience, now: Duration) -> Self {
+        Self {
+            patience,
+            state: State::Unheard,
+            heard: now,
+            extended: false,
+            is_indispensable: false,
+            order: None,
+        }
+    }
+
+    /// Records a heartbeat.
+    pub fn handle_beat(&mut self, now: Duration, beat: Beat) {
+        self.is_indispensable = beat.is_indispensable;
+        self.heard = now;
+        self.extended = false;
+        self.state = match self.state {
+            State::Unheard | State::Alive | State::Silent => State::Alive,
+            State::Killed => State::Killed,
+        };
+    }
+
+    /// Stops the timeouts because the daemon is exiting. Its TUN device is gone, and its next start can take
+    /// any time.
+    pub fn handle_farewell(&mut self) {
+        self.state = match self.state {
+            State::Unheard | State::Alive | State::Silent => State::Unheard,
+            State::Killed => State::Killed,
+        };
+    }
+
+    /// Handles the deadline from [`Watch::poll_timeout`]. Received heartbeats must be handled first.
+    pub fn handle_timeout(&mut self, now: Duration) {
+        let Some(due) = self.poll_timeout() else {
+            return;
+        };
+        if now < due {
+            return;
+        }
+        if now - due > LATE && !self.extended {
+            // This process or the whole machine was paused, so the daemon may have been paused too.
+            self.heard = now;
+            self.extended = true;
+            return;
+        }
+        (self.state, self.order) = match self.state {
+            State::Alive => (State::Silent, Some(Action::LinkDown)),
+            State::Silent => (State::Killed, Some(Action::Kill)),
+            state @ (State::Unheard | State::Killed) => (state, None),
+        };
+    }
+
+    /// Returns the time without heartbeats after which the link is set down.
+    pub fn silence(&self) -> Duration {
+        match self.is_indispensable {
+            true => INDISPENSABLE_SILENCE,
+            false => self.patience.silence,
+        }
+    }
+
+    /// Returns the next deadline.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        match self.state {
+            State::Alive => Some(self.heard + self.silence()),
+            State::Silent => self.patience.dead.map(|dead| self.heard + dead),
+            State::Unheard | State::Killed => None,
+        }
+    }
+
+    /// Takes the pending action, if any.
+    pub fn poll_output(&mut self) -> Option<Action> {
+        self.order.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    /// Handles every timeout up to `end`, and returns the actions with their times.
+    fn run(watch: &mut Watch, end: Duration) -> Vec<(Duration, Action)> {
+        let mut orders = Vec::new();
+        while let Some(due) = watch.poll_timeout().filter(|due| *due <= end) {
+            watch.handle_timeout(due);
+            orders.extend(watch.poll_output().map(|order| (due, order)));
+        }
+        orders
+    }
+
+    #[test]
+    fn silence_sets_the_link_down_then_kills() {
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        assert_eq!(run(&mut watch, ms(1_000_000)), [], "a start may take any time");
+        watch.handle_beat(ms(1_000), Beat::of(7));
+        let orders = run(&mut watch, ms(1_000_000));
+        assert_eq!(
+            orders,
+            [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]
+        );
+        watch.handle_beat(ms(61_001), Beat::of(7));
+        assert_eq!(run(&mut watch, ms(1_000_000)), [], "it is killed already");
+    }
+
+    #[test]
+    fn a_beat_ends_the_silence() {
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), Beat::of(7));
+        assert_eq!(run(&mut watch, ms(399)), []);
+        watch.handle_beat(ms(399), Beat::of(7));
+        assert_eq!(run(&mut watch, ms(699)), [(ms(699), Action::LinkDown)]);
+        watch.handle_beat(ms(30_000), Beat::of(7));
+        assert_eq!(run(&mut watch, ms(30_299)), []);
+        assert_eq!(run(&mut watch, ms(30_300)), [(ms(30_300), Action::LinkDown)]);
+    }
+
+    #[test]
+    fn the_watch_beside_bird_waits_longer_and_never_kills() {
+        let mut watch = Watch::new(Patience::BESIDE_BIRD, ms(0));
+        watch.handle_beat(ms(1_000), Beat::of(7));
+        assert_eq!(run(&mut watch, ms(1_000_000)), [(ms(1_500), Action::LinkDown)]);
+        watch.handle_beat(ms(2_000_000), Beat::of(7));
+        watch.handle_farewell();
+        assert_eq!(run(&mut watch, ms(9_000_000)), [], "it has ended");
+        watch.handle_beat(ms(9_000_000), Beat::of(7));
+        assert_eq!(
+            run(&mut watch, ms(10_000_000)),
+            [(ms(9_000_500), Action::LinkDown)]
+        );
+    }
+
+    #[test]
+    fn a_parent_that_was_held_up_gives_the_time_again() {
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), Beat::of(7));
+        // The timeout is due at 400 ms but handled at 5,000 ms.
+        watch.handle_timeout(ms(5_000));
+        assert_eq!(watch.poll_output(), None);
+        assert_eq!(watch.poll_timeout(), Some(ms(5_300)));
+        // Late again, but the timeout is restarted only once.
+        watch.handle_timeout(ms(6_000));
+        assert_eq!(watch.poll_output(), Some(Action::LinkDown));
+    }
+
+    #[test]
+    fn a_child_that_says_farewell_may_take_its_time() {
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), Beat::of(7));
+        watch.handle_farewell();
+        assert_eq!(run(&mut watch, ms(1_000_000)), []);
+    }
+
+    #[test]
+    fn an_indispensable_node_may_be_silent_for_longer() {
+        let beat = Beat {
+            interface: 7,
+            is_indispensable: true,
+        };
+        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
+        assert_eq!(Beat::decode(&beat.encode()[..4]), Some(Beat::of(7)));
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), beat);
+        assert_eq!(run(&mut watch, ms(9_000)), [(ms(3_100), Action::LinkDown)]);
+    }
+
+    #[test]
+    fn a_look_before_its_time_does_nothing() {
+        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        watch.handle_beat(ms(100), Beat::of(7));
+        watch.handle_timeout(ms(399));
+        assert_eq!(watch.poll_output(), None);
+    }
+}

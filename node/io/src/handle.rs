@@ -1,0 +1,545 @@
+//! The handle through which the rest of the node starts the packet threads and sends them updates and messages.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam_channel::TrySendError;
+use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
+use holdfast_protocol::{SessionId, TunnelId};
+use tokio::sync::{mpsc, watch};
+
+use super::clock;
+use super::inbound::Inbound;
+use super::inter_node::{self, Entrance, Passage};
+use super::mailbox::{self, Mailbox, Outgoing, Remote};
+use super::packet_capture::Tap;
+use super::packet_loop::Shard;
+use super::process::thread_progress::Pulses;
+use super::socket::SocketGroup;
+use super::trunk::{Trunk, Trunks};
+use super::tun::Tun;
+use super::xdp::{FastError, FastPath, FastPathConfig, Ring, Succession, UsableTrunk};
+
+const LOG_TARGET: &str = "holdfast::io::handle";
+
+/// The addressing for the outgoing PPP frames of one session. It is independent of the forwarding table, so
+/// that the last frame of a removed session can still be sent.
+#[derive(Clone, Debug)]
+pub struct PppRoute {
+    /// The local tunnel ID, which determines the sending shard.
+    pub tunnel: TunnelId,
+    /// The local session ID.
+    pub session: SessionId,
+    /// The address and port we send from, as in [`holdfast_dataplane::TunnelEntry::local`].
+    pub local: Option<SocketAddr>,
+    /// The LAC's address and port.
+    pub peer: SocketAddr,
+    /// The L2TP version and the LAC's IDs for the session.
+    pub encapsulation: holdfast_dataplane::Encapsulation,
+    /// Whether the LAC required sequence numbers (AVP 39).
+    pub sequencing: bool,
+    /// The shared state from the session's forwarding entry.
+    pub shared: Arc<SessionShared>,
+}
+
+/// A packet thread that makes no progress for this long is considered hung, and the node's routes are
+/// withdrawn. An idle thread loops every 50 ms; the factor of ten allows for a host that is short of CPU.
+const PULSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// A shard is woken when this many table updates are queued. Fewer can wait, because the shard applies them
+/// before any packet and at least every 50 ms. A wake-up for each would cost more than the update.
+const UPDATES_WORTH_A_WAKE: usize = 256;
+
+/// The reason why a message could not be queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    /// The shard has [`mailbox::OUTGOING_CAPACITY`] messages waiting; this one is dropped and counted.
+    #[error("the packet thread's send queue is full")]
+    Full,
+    /// The packet threads have ended.
+    #[error("the packet threads have stopped")]
+    Ended,
+}
+
+/// The channels and counters of one shard.
+struct Link {
+    remote: Remote,
+    ring: crossbeam_channel::Sender<Ring>,
+    counters: Arc<ShardCounters>,
+}
+
+struct Inner {
+    links: Vec<Link>,
+    stop: Arc<AtomicBool>,
+    forward_until_ms: Arc<AtomicU64>,
+    knows_until_ms: Arc<AtomicU64>,
+    refused: AtomicU64,
+    tap: Arc<Tap>,
+    trunks: Arc<Trunks>,
+    addresses: Vec<SocketAddr>,
+    fast: OnceLock<Result<FastPath, FastError>>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    died: watch::Sender<Option<usize>>,
+}
+
+/// A guard that reports a panic of the thread that holds it.
+struct LastWords {
+    shard: usize,
+    died: watch::Sender<Option<usize>>,
+}
+
+impl Drop for LastWords {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.died.send_replace(Some(self.shard));
+        }
+    }
+}
+
+/// A handle on the packet threads; clones share them.
+#[derive(Clone)]
+pub struct Dataplane {
+    inner: Arc<Inner>,
+}
+
+impl std::fmt::Debug for Dataplane {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Dataplane")
+            .field("addresses", &self.inner.addresses)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Dataplane {
+    /// Starts one packet thread per shard. Without `tun`, no user data is forwarded, and the threads answer
+    /// subscribers' pings to `own_address`. `inbound` has one sender per shard
+    /// ([`super::inbound::channels`]). `passage` provides inter-node forwarding in a cluster. The threads
+    /// report their progress to `pulses`.
+    ///
+    /// All shards are built before the first thread starts, because each needs the channels of all others.
+    ///
+    /// # Errors
+    /// An eventfd, a socket on the cluster port or a thread could not be created.
+    ///
+    /// # Panics
+    /// If `sockets`, `tun` and `inbound` are not for the same number of shards.
+    pub fn start(
+        own_address: Ipv4Addr,
+        sockets: SocketGroup,
+        tun: Option<Tun>,
+        inbound: Vec<mpsc::Sender<Inbound>>,
+        passage: Option<Arc<dyn Passage>>,
+        pulses: &Pulses,
+    ) -> io::Result<Self> {
+        let shards = sockets.shards();
+        assert_eq!(inbound.len(), shards, "one inbound channel a shard");
+        let addresses = sockets.addresses().to_vec();
+        let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
+        let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
+        let mut queues: Vec<_> = tun
+            .map(Tun::into_queues)
+            .unwrap_or_default()
+            .into_iter()
+            .map(Some)
+            .collect();
+        assert!(!has_tun || queues.len() == shards, "one TUN queue a shard");
+        queues.resize_with(shards, || None);
+        let stop = Arc::new(AtomicBool::new(false));
+        let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
+        let knows_until_ms = Arc::new(AtomicU64::new(0));
+        let (tap, trunks) = (Arc::<Tap>::default(), Arc::<Trunks>::default());
+        let mailboxes: Vec<(Mailbox, Remote)> =
+            (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
+        let remotes: Vec<Remote> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
+        let cluster = passage
+            .as_ref()
+            .map(|passage| inter_node::sockets::open(passage.socket(), shards));
+        let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
+        let (mut links, mut ready) = (Vec::new(), Vec::new());
+        let given = mailboxes.into_iter().zip(sockets.into_shards()).zip(queues);
+        for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
+            let counters = Arc::new(ShardCounters::default());
+            let (ring, coming_ring) = crossbeam_channel::bounded(1);
+            links.push(Link {
+                remote,
+                ring,
+                counters: Arc::clone(&counters),
+            });
+            ready.push(Shard {
+                policy: Policy {
+                    shard: index,
+                    shards,
+                    own_address,
+                    has_tun,
+                },
+                sockets,
+                tun,
+                coming_ring,
+                has_backlog,
+                mailbox,
+                shards: remotes.clone(),
+                inbound: inbound.clone(),
+                passage: passage.clone().zip(cluster.next()),
+                counters,
+                stop: Arc::clone(&stop),
+                forward_until_ms: Arc::clone(&forward_until_ms),
+                knows_until_ms: Arc::clone(&knows_until_ms),
+                accepted,
+                tap: Arc::clone(&tap),
+                trunks: Arc::clone(&trunks),
+                pulse: pulses.sign_on(&name(index), PULSE_LIMIT, clock::since_boot()),
+            });
+        }
+        let inner = Inner {
+            links,
+            stop,
+            forward_until_ms,
+            knows_until_ms,
+            refused: AtomicU64::new(0),
+            tap,
+            trunks,
+            addresses,
+            fast: OnceLock::new(),
+            threads: Mutex::default(),
+            died: watch::Sender::default(),
+        };
+        // If a thread cannot be spawned, dropping `inner` stops those already running.
+        ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
+        Ok(Self {
+            inner: Arc::new(inner),
+        })
+    }
+
+    /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the first [`Self::update`].
+    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: Succession) {
+        let inner = &self.inner;
+        let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
+        let started = FastPath::start(config, until, tap, succession);
+        match &started {
+            Err(why) if config.interfaces.is_empty() => {
+                tracing::info!(target: LOG_TARGET, "fast path: off: {why}")
+            }
+            Err(why) => tracing::warn!(target: LOG_TARGET, "fast path: off: {why}"),
+            Ok(fast) => fast.open_rings(inner.links.iter().map(|link| link.ring.clone()).collect()),
+        }
+        let _ = inner.fast.set(started);
+    }
+
+    /// Returns the fast path or the reason why it failed to start, or `None` if it was never requested.
+    pub fn fast_path(&self) -> Option<&Result<FastPath, FastError>> {
+        self.inner.fast.get()
+    }
+
+    /// Returns the fast path if it has started.
+    pub fn fast(&self) -> Option<&FastPath> {
+        self.fast_path()?.as_ref().ok()
+    }
+
+    /// Returns the tap that copies subscriber packets for an operator's trace.
+    pub fn tap(&self) -> &Tap {
+        &self.inner.tap
+    }
+
+    /// The trunks of Ethernet pseudowires.
+    pub fn trunks(&self) -> &Trunks {
+        &self.inner.trunks
+    }
+
+    /// Sets the trunks that the fast path and the slow path use.
+    pub fn set_trunks(&self, usable: Vec<Trunk>) {
+        if let Some(fast) = self.fast() {
+            let faultless = usable.iter().filter(|trunk| trunk.refused.is_empty());
+            let trunk = |trunk: &Trunk| UsableTrunk {
+                interface: trunk.sockets.interface,
+                is_whole: trunk.sockets.is_whole,
+            };
+            fast.note_trunks(faultless.map(trunk).collect());
+        }
+        self.inner.trunks.set(usable);
+    }
+
+    /// How many shards there are.
+    pub fn shards(&self) -> usize {
+        self.inner.links.len()
+    }
+
+    /// Returns a channel that reports the shard whose packet thread has panicked, if any. That shard's
+    /// tunnels no longer work.
+    pub fn deaths(&self) -> watch::Receiver<Option<usize>> {
+        self.inner.died.subscribe()
+    }
+
+    /// Returns the L2TP listen addresses, with the ports actually bound.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.inner.addresses
+    }
+
+    /// Sends a table update to all shards. Blocks while a shard has [`mailbox::UPDATE_CAPACITY`] updates
+    /// queued, which is brief because packet threads never wait for other threads. The update may not be
+    /// applied on return, but any datagram that arrives later sees it.
+    ///
+    /// # Errors
+    /// [`SendError::Ended`].
+    ///
+    /// # Panics
+    /// If the counters of a session are for another number of shards.
+    pub fn update(&self, update: TableUpdate) -> Result<(), SendError> {
+        if let TableUpdate::Session(entry) = &update {
+            assert_eq!(
+                entry.shared.shards(),
+                self.shards(),
+                "counters are made for all shards"
+            );
+        }
+        if let TableUpdate::Attach(_, false) = update {
+            self.inner.trunks.note_detach();
+        }
+        if let Some(fast) = self.fast() {
+            fast.update(update.clone());
+        }
+        let (last, others) = self.inner.links.split_last().ok_or(SendError::Ended)?;
+        for link in others {
+            link.update(update.clone())?;
+        }
+        last.update(update)
+    }
+
+    /// Sends a control message from `local` (see [`holdfast_dataplane::TunnelEntry::local`]) to `peer` through
+    /// `shard`.
+    ///
+    /// # Errors
+    /// The message could not be queued, and is dropped.
+    pub fn send_control(
+        &self,
+        shard: usize,
+        local: Option<SocketAddr>,
+        peer: SocketAddr,
+        datagram: Vec<u8>,
+    ) -> Result<(), SendError> {
+        let queued = self.queue_control(shard, None, local, peer, datagram);
+        self.wake(shard);
+        queued
+    }
+
+    /// Like [`Self::send_control`], but the caller must call [`Self::wake`] after queueing its messages. The
+    /// message gets the IPsec protection of its `tunnel`.
+    ///
+    /// # Errors
+    /// The message could not be queued, and is dropped.
+    pub fn queue_control(
+        &self,
+        shard: usize,
+        tunnel: Option<TunnelId>,
+        local: Option<SocketAddr>,
+        peer: SocketAddr,
+        datagram: Vec<u8>,
+    ) -> Result<(), SendError> {
+        self.queue(
+            shard,
+            Outgoing::Control {
+                tunnel,
+                local,
+                peer,
+                datagram,
+            },
+        )
+    }
+
+    /// Queues a PPP frame, which its shard sends after [`Self::wake`], with a sequence number if the session
+    /// is sequenced. A frame that is still queued at `fresh_until` (see [`super::clock::since_boot`]) is
+    /// dropped and counted as `stale`.
+    ///
+    /// # Errors
+    /// The frame could not be queued, and is dropped.
+    ///
+    /// # Panics
+    /// If the counters of the session are for another number of shards.
+    pub fn queue_ppp(
+        &self,
+        route: PppRoute,
+        frame: Vec<u8>,
+        fresh_until: Option<Duration>,
+    ) -> Result<(), SendError> {
+        assert_eq!(
+            route.shared.shards(),
+            self.shards(),
+            "counters are made for all shards"
+        );
+        let shard = route.tunnel.shard(self.shards());
+        self.queue(
+            shard,
+            Outgoing::Ppp {
+                route,
+                frame,
+                fresh_until,
+            },
+        )
+    }
+
+    /// Wakes a shard so that it sends its queued messages.
+    pub fn wake(&self, shard: usize) {
+        if let Some(link) = self.inner.links.get(shard) {
+            link.remote.wake.notify();
+        }
+    }
+
+    /// Sets the forwarding deadline (time since boot). After it, user data and echoes are dropped and counted
+    /// as `isolated`. The deadline can be changed at any time, and initially there is none.
+    pub fn set_forward_until(&self, until: Duration) {
+        let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+        let before = self.inner.forward_until_ms.swap(until, Ordering::Relaxed);
+        // A mere extension can wait for the next lease renewal.
+        let is_urgent = until < before || before == 0 && until > 0;
+        if let Some(fast) = self.fast().filter(|_| is_urgent) {
+            fast.renew();
+        }
+    }
+
+    /// Returns whether there is no forwarding deadline, as on a standalone node.
+    pub fn forwards_for_ever(&self) -> bool {
+        self.inner.forward_until_ms.load(Ordering::Relaxed) == u64::MAX
+    }
+
+    /// Sets until when (time since boot) the forwarding table is known to be in sync with the cluster. Only
+    /// until then do packets to unassigned addresses get an ICMP Unreachable. Initially none do.
+    pub fn set_knows_until(&self, until: Duration) {
+        let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+        self.inner.knows_until_ms.store(until, Ordering::Relaxed);
+    }
+
+    /// Returns the handle that delivers packets from other nodes to the shards.
+    pub fn entrance(&self) -> Entrance {
+        Entrance::new(self.inner.links.iter().map(|link| link.remote.clone()))
+    }
+
+    /// The totals of each shard.
+    pub fn totals(&self) -> Vec<ShardTotals> {
+        self.inner
+            .links
+            .iter()
+            .map(|link| link.counters.totals())
+            .collect()
+    }
+
+    /// How many messages were refused because a shard had too many waiting.
+    pub fn refused(&self) -> u64 {
+        self.inner.refused.load(Ordering::Relaxed)
+    }
+
+    /// Stops the packet threads and waits for them. Queued messages are sent first, and then the sockets and
+    /// the TUN device are closed.
+    ///
+    /// Dropping the last handle has the same effect.
+    pub fn shutdown(&self) {
+        self.inner.shutdown();
+    }
+
+    fn queue(&self, shard: usize, message: Outgoing) -> Result<(), SendError> {
+        let link = self.inner.links.get(shard).ok_or(SendError::Ended)?;
+        link.remote
+            .outgoing
+            .try_send(message)
+            .map_err(|refused| match refused {
+                TrySendError::Full(_) => {
+                    self.inner.refused.fetch_add(1, Ordering::Relaxed);
+                    SendError::Full
+                }
+                TrySendError::Disconnected(_) => SendError::Ended,
+            })
+    }
+}
+
+impl Inner {
+    fn spawn(&self, shard: Shard) -> io::Result<()> {
+        let last_words = LastWords {
+            shard: shard.policy.shard,
+            died: self.died.clone(),
+        };
+        let thread = std::thread::Builder::new()
+            .name(name(shard.policy.shard))
+            .spawn(move || {
+                let _last_words = last_words;
+                shard.run();
+            })?;
+        self.threads().push(thread);
+        Ok(())
+    }
+
+    fn shutdown(&self) {
+        self.stop.store(true, Ordering::Release);
+        for link in &self.links {
+            link.remote.wake.notify();
+        }
+        let threads = std::mem::take(&mut *self.threads());
+        for thread in threads {
+            if thread.join().is_err() {
+                tracing::error!(target: LOG_TARGET, "a packet thread panicked");
+            }
+        }
+    }
+
+    fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
+        self.threads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the name of a shard's packet thread.
+fn name(shard: usize) -> String {
+    format!("packets-{shard}")
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.shutdown();
+    }
+}
+
+impl Link {
+    fn update(&self, update: TableUpdate) -> Result<(), SendError> {
+        // Only a running thread drains the channel, so wake it before blocking on a full one.
+        let is_urgent = matches!(update, TableUpdate::Attach(..));
+        let update = match self.remote.updates.try_send(update) {
+            Ok(()) => {
+                if is_urgent || self.remote.updates.len() >= UPDATES_WORTH_A_WAKE {
+                    self.remote.wake.notify();
+                }
+                return Ok(());
+            }
+            Err(TrySendError::Full(update)) => update,
+            Err(TrySendError::Disconnected(_)) => return Err(SendError::Ended),
+        };
+        self.remote.wake.notify();
+        self.remote.updates.send(update).map_err(|_| SendError::Ended)?;
+        self.remote.wake.notify();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_panics_is_told_and_one_that_ends_is_not() {
+        let died = watch::Sender::default();
+        let deaths = died.subscribe();
+        let words = |shard| LastWords {
+            shard,
+            died: died.clone(),
+        };
+        drop(words(0));
+        assert_eq!(*deaths.borrow(), None);
+        let last_words = words(1);
+        let ended = std::thread::spawn(move || {
+            let _last_words = last_words;
+            std::panic::resume_unwind(Box::new(()));
+        });
+        assert!(ended.join().is_err());
+        assert_eq!(*deaths.borrow(), Some(1));
+    }
+}

@@ -1,0 +1,83 @@
+//! Authenticates and decrypts the datagrams from other members, and extracts the forwarded packets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_dataplane::uplink::Policy;
+
+use super::wire::{DATAGRAM, Header, Reassembly};
+use super::{Lane, Passage};
+
+/// Minimum interval between two confirmations of a lane. It is shorter than the sender's probe interval.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The receiving side of inter-node forwarding in one packet thread.
+pub(crate) struct Receiver {
+    passage: Arc<dyn Passage>,
+    /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
+    lanes: BTreeMap<(NodeId, Lane), LaneState>,
+    has_gap: bool,
+}
+
+#[derive(Default)]
+struct LaneState {
+    key: u64,
+    reassembly: Reassembly,
+    confirmed: Option<Duration>,
+}
+
+/// The datagram failed authentication, was replayed or arrived out of order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Refused;
+
+impl Receiver {
+    pub(crate) fn new(passage: Arc<dyn Passage>) -> Self {
+        Self {
+            passage,
+            lanes: BTreeMap::new(),
+            has_gap: false,
+        }
+    }
+
+    /// Whether a datagram has gone missing since the last call.
+    pub(crate) fn take_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
+    }
+
+    /// Calls `take` with the tunnel ID and the data of each packet that this datagram completes.
+    pub(crate) fn receive(
+        &mut self,
+        now: Duration,
+        policy: &Policy,
+        datagram: &mut [u8],
+        take: impl FnMut(u16, &[u8]),
+    ) -> Result<(), Refused> {
+        let is_full_size = datagram.len() == DATAGRAM;
+        // Accept only this thread's lanes. A replay could otherwise reach a second thread, if GRO appends it
+        // to a forged datagram.
+        let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
+        let header = Header::parse(datagram).filter(is_ours).ok_or(Refused)?;
+        let (node, key) = self.passage.source(header.key).ok_or(Refused)?;
+        let body = header.open(&key, datagram).ok_or(Refused)?;
+        let lane = self.lanes.entry((node, header.lane)).or_default();
+        if lane.key != header.key {
+            *lane = LaneState {
+                key: header.key,
+                ..LaneState::default()
+            };
+        }
+        self.has_gap |= lane.reassembly.is_after_gap(&header);
+        if !lane.reassembly.add(&header, body, take) {
+            return Err(Refused);
+        }
+        // Confirm full-size data datagrams too, so that probes lost under overload are not mistaken for a
+        // firewall.
+        if is_full_size && lane.confirmed.is_none_or(|last| now >= last + CONFIRM_INTERVAL) {
+            lane.confirmed = Some(now);
+            self.passage.confirm(node, header.lane);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,236 @@
+//! Sends forwarded packets to other members: collects them in batches, and chooses between UDP and the TLS
+//! connection.
+
+use std::io;
+use std::net::UdpSocket;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_protocol::TunnelId;
+use holdfast_telemetry::throttled;
+
+use super::wire::{Batch, DATAGRAM};
+use super::{Destination, Lane, NotPassed, Passage, STREAM_PACKETS_PER_SECOND, sockets};
+use crate::event_limiter::Allowance;
+
+const LOG_TARGET: &str = "holdfast::io::passage::sender";
+
+/// The time between two probes while there are packets for a member. An idle lane sends nothing.
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// If a probe is not confirmed within this time, packets use the TLS connection until one is.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How a packet travels to its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Datagram,
+    Stream,
+}
+
+/// The sending side of inter-node forwarding in one packet thread.
+pub(crate) struct Sender {
+    passage: Arc<dyn Passage>,
+    wire: Wire,
+    /// One for each member that this thread has had packets for.
+    outboxes: Vec<Outbox>,
+    by_stream: Allowance,
+}
+
+struct Wire {
+    socket: UdpSocket,
+    lane: Lane,
+    /// Sequence number of the next datagram. It is part of the nonce, so it is never reset.
+    number: u64,
+    is_segmented: bool,
+    /// Packets that the kernel has refused since the last flush.
+    refused: u64,
+}
+
+struct Outbox {
+    node: NodeId,
+    destination: Option<Arc<Destination>>,
+    batch: Batch,
+    probing: Probing,
+    /// When `transport` was chosen.
+    chosen: Option<Duration>,
+    transport: Transport,
+}
+
+/// Tracks whether UDP datagrams reach one member.
+#[derive(Debug, Default)]
+struct Probing {
+    confirmations: u32,
+    last_probe: Option<Duration>,
+    /// When the first probe after the last confirmation was sent.
+    unconfirmed_since: Option<Duration>,
+}
+
+impl Sender {
+    pub(crate) fn new(passage: Arc<dyn Passage>, socket: UdpSocket, lane: Lane) -> Self {
+        let wire = Wire {
+            is_segmented: sockets::set_segmented(&socket, true),
+            socket,
+            lane,
+            number: 0,
+            refused: 0,
+        };
+        Self {
+            passage,
+            wire,
+            outboxes: Vec::new(),
+            by_stream: Allowance::default(),
+        }
+    }
+
+    /// Queues a packet for the owner of `tunnel`. A datagram leaves with the next [`Self::flush`] at the latest.
+    pub(crate) fn send(
+        &mut self,
+        now: Duration,
+        tunnel: TunnelId,
+        packet: &[u8],
+    ) -> Result<Transport, NotPassed> {
+        let node = self.passage.owner(tunnel).ok_or(NotPassed::NoOwner)?;
+        self.send_to(now, node, tunnel, packet)
+    }
+
+    /// See [`Passage::round_trip`].
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.passage.round_trip(node)
+    }
+
+    /// Like [`Self::send`], but sends to `node` instead of the tunnel's owner.
+    pub(crate) fn send_to(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        tunnel: TunnelId,
+        packet: &[u8],
+    ) -> Result<Transport, NotPassed> {
+        let at = self.outboxes.iter().position(|outbox| outbox.node == node);
+        let at = at.unwrap_or_else(|| {
+            self.outboxes.push(Outbox::new(node));
+            self.outboxes.len() - 1
+        });
+        let outbox = &mut self.outboxes[at];
+        if outbox.batch.packets() == 0 && outbox.chosen.replace(now) != Some(now) {
+            outbox.choose(now, self.passage.destination(node), &mut self.wire);
+        }
+        if outbox.transport == Transport::Stream {
+            let is_sent = self.by_stream.take(now, STREAM_PACKETS_PER_SECOND)
+                && self.passage.send_by_stream(node, tunnel, packet);
+            return is_sent.then_some(Transport::Stream).ok_or(NotPassed::Full);
+        }
+        if !outbox.batch.has_room(packet) {
+            outbox.send(&mut self.wire);
+        }
+        outbox.batch.push(tunnel.get(), packet);
+        Ok(Transport::Datagram)
+    }
+
+    /// Sends all batches. Returns how many packets the kernel has refused since the last call.
+    pub(crate) fn flush(&mut self) -> u64 {
+        for outbox in &mut self.outboxes {
+            if outbox.batch.packets() > 0 {
+                outbox.send(&mut self.wire);
+            }
+        }
+        std::mem::take(&mut self.wire.refused)
+    }
+}
+
+impl Outbox {
+    fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            destination: None,
+            batch: Batch::new(),
+            probing: Probing::default(),
+            chosen: None,
+            transport: Transport::Stream,
+        }
+    }
+
+    /// Chooses the transport, and sends a probe if one is due. The batch must be empty.
+    fn choose(&mut self, now: Duration, destination: Option<Arc<Destination>>, wire: &mut Wire) {
+        if destination.as_ref().map(Arc::as_ptr) != self.destination.as_ref().map(Arc::as_ptr) {
+            (self.destination, self.probing) = (destination, Probing::default());
+        }
+        let Some(destination) = &self.destination else {
+            return self.transport = Transport::Stream;
+        };
+        let confirmations = destination.confirmations[usize::from(wire.lane)].load(Relaxed);
+        self.transport = self.probing.transport(now, confirmations);
+        if !self.probing.take_probe(now) {
+            return;
+        }
+        if self.probing.is_overdue(now) {
+            throttled!(
+                warn,
+                target: LOG_TARGET,
+                node = self.node.get(),
+                address = %destination.address,
+                "UDP datagrams with subscriber packets do not reach this member, so each packet thread passes at \
+                 most 5,000 packets per second over TLS; permit UDP from any source port to the cluster port, \
+                 and check that the path has an MTU of at least 1400 bytes"
+            );
+        }
+        self.batch.push_probe();
+        self.send(wire);
+    }
+
+    fn send(&mut self, wire: &mut Wire) {
+        let destination = self.destination.as_ref();
+        let destination = destination.expect("only an outbox with a destination collects datagrams");
+        let datagrams = self.batch.seal(&destination.key, wire.lane, &mut wire.number);
+        if wire.send(datagrams, destination).is_err() {
+            wire.refused += self.batch.packets();
+        }
+        self.batch.clear();
+    }
+}
+
+impl Wire {
+    fn send(&mut self, datagrams: &[u8], to: &Destination) -> io::Result<()> {
+        if self.is_segmented {
+            match self.socket.send_to(datagrams, to.address) {
+                // The route uses IPsec, or an interface without checksum offload.
+                Err(error) if error.raw_os_error() == Some(libc::EIO) => {
+                    self.is_segmented = sockets::set_segmented(&self.socket, false);
+                }
+                result => return result.map(drop),
+            }
+        }
+        let send = |datagram| self.socket.send_to(datagram, to.address).map(drop);
+        datagrams.chunks(DATAGRAM).try_for_each(send)
+    }
+}
+
+impl Probing {
+    fn transport(&mut self, now: Duration, confirmations: u32) -> Transport {
+        if std::mem::replace(&mut self.confirmations, confirmations) != confirmations {
+            self.unconfirmed_since = None;
+        }
+        match confirmations > 0 && !self.is_overdue(now) {
+            true => Transport::Datagram,
+            false => Transport::Stream,
+        }
+    }
+
+    fn is_overdue(&self, now: Duration) -> bool {
+        self.unconfirmed_since
+            .is_some_and(|since| now >= since + PROBE_TIMEOUT)
+    }
+
+    /// Whether a probe is due. The caller must then send it.
+    fn take_probe(&mut self, now: Duration) -> bool {
+        let is_due = self.last_probe.is_none_or(|last| now >= last + PROBE_INTERVAL);
+        if is_due {
+            self.last_probe = Some(now);
+            self.unconfirmed_since.get_or_insert(now);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,86 @@
+//! The UDP sockets over which a packet thread exchanges packets with other members.
+//!
+//! The receiving sockets join the `SO_REUSEPORT` group of the cluster port, so firewalls need no further port. A classic
+//! BPF program gives each lane to one packet thread, and every other datagram to the group's first socket, where the
+//! liveness probes therefore never queue behind subscriber traffic.
+//!
+//! Each thread sends from its own source port. The receiver's GRO then never merges datagrams of different lanes, and its
+//! NIC spreads the lanes over its queues.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::os::fd::BorrowedFd;
+
+use socket2::{Domain, SockRef, Socket, Type};
+
+use super::wire;
+use crate::socket::{self, ShardSocket};
+use crate::steering;
+
+/// The sockets of one packet thread.
+#[derive(Debug)]
+pub(crate) struct Sockets {
+    pub(crate) receiving: ShardSocket,
+    pub(crate) sending: UdpSocket,
+}
+
+/// Opens the sockets of all packet threads. `cluster` must be the only socket of its group.
+pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Sockets>> {
+    let cluster = SockRef::from(&cluster);
+    let address = cluster.local_addr()?.as_socket();
+    let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let new = || {
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+        socket.set_nonblocking(true)?;
+        if address.is_ipv6() {
+            // All sockets of a `SO_REUSEPORT` group must have the same value for this option.
+            socket.set_only_v6(cluster.only_v6()?)?;
+        }
+        socket::enlarge_buffers(&socket)?;
+        io::Result::Ok(socket)
+    };
+    let open = |shard| {
+        let receiving = receiving(new()?, address)?;
+        // The group exists only when a second socket has joined, because `cluster` was bound without the option.
+        if shard == 0 {
+            let magic = u32::from_be_bytes(wire::MAGIC);
+            socket::attach(
+                &cluster,
+                steering::by_lane(magic, wire::LANE_AT as u32, shards as u32),
+            )?;
+        }
+        Ok(Sockets {
+            receiving,
+            sending: sending(new()?, address)?,
+        })
+    };
+    (0..shards).map(open).collect()
+}
+
+/// Enables or disables UDP GSO on the socket. Returns whether GSO is now enabled.
+pub(crate) fn set_segmented(socket: &UdpSocket, is_on: bool) -> bool {
+    let size = if is_on { wire::DATAGRAM as libc::c_int } else { 0 };
+    socket::set_option(&SockRef::from(socket), libc::SOL_UDP, libc::UDP_SEGMENT, size).is_ok() && is_on
+}
+
+fn receiving(socket: Socket, address: SocketAddr) -> io::Result<ShardSocket> {
+    socket.set_reuse_port(true)?;
+    socket::set_option(&socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
+    // If the kernel lacks UDP GRO, this was already logged for the L2TP sockets.
+    let _ = socket::set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1);
+    socket.bind(&address.into())?;
+    Ok(ShardSocket::new(address, socket))
+}
+
+fn sending(socket: Socket, mut address: SocketAddr) -> io::Result<UdpSocket> {
+    // With Don't Fragment set, a probe shows whether the path carries full datagrams.
+    socket::set_option(
+        &socket,
+        libc::IPPROTO_IP,
+        libc::IP_MTU_DISCOVER,
+        libc::IP_PMTUDISC_PROBE,
+    )?;
+    address.set_port(0);
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}

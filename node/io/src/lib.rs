@@ -1,0 +1,60 @@
+//! The daemon's kernel interfaces: L2TP and RADIUS sockets, the TUN interface, netlink, XDP, the clock and
+//! the packet threads.
+//!
+//! ```text
+//!    LACs                                                     control plane
+//!     |  UDP, one SO_REUSEPORT group per listen address             ^  | updates, control and PPP messages
+//!     v                                                    Inbound  |  v  (bounded channels, one wake-up each)
+//!   steering (BPF in the kernel) --> shard 0 .. n-1: socket <-> dataplane <-> TUN queue
+//!                                       ^------- datagrams of other shards' tunnels
+//!                                       ^------> packets of anchored sessions, from and to other nodes
+//! ```
+//!
+//! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to
+//! the shards, which open nothing themselves.
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
+
+#![allow(unsafe_code)]
+
+#[deny(unsafe_code)]
+pub mod anycast;
+mod batch;
+pub mod clock;
+pub mod coa_socket;
+mod event_limiter;
+pub mod handle;
+mod icmp_source;
+pub mod inbound;
+pub mod inter_node;
+pub mod ipsec;
+pub mod kernel_routes;
+pub mod mailbox;
+pub mod netlink;
+pub mod packet_capture;
+mod packet_loop;
+pub mod path_mtu_query;
+mod poller;
+pub mod process;
+pub mod resolver;
+#[cfg(test)]
+#[path = "../../dataplane/samples/mod.rs"]
+pub mod samples;
+pub mod shared_memory;
+pub mod socket;
+mod steering;
+pub mod trunk;
+pub mod tun;
+mod wake;
+pub mod xdp;
+
+pub use handle::{Dataplane, PppRoute, SendError};
+pub use inbound::Inbound;
+pub use inter_node::{Entrance, NotPassed, Passage};
+pub use kernel_routes::KernelRoutes;
+pub use process::thread_progress::{Condition, Pulse, Pulses};
+pub use socket::{SocketError, SocketGroup};
+pub use tun::{LeftTun, Tun, TunConfig, TunError, TunLink};
+
+/// The largest UDP payload that is received or sent, in bytes. It is enough for jumbo frames.
+pub const MAX_DATAGRAM: usize = 9216;

@@ -1,0 +1,110 @@
+//! The bounded channels into a packet thread.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Sender, bounded};
+use holdfast_dataplane::TableUpdate;
+use holdfast_dataplane::ipsec::Via;
+use holdfast_protocol::TunnelId;
+
+use super::batch::Segments;
+use super::handle::PppRoute;
+use super::inter_node::bundle::Parcel;
+use super::wake::Wake;
+
+/// Capacity of a shard's queue of table updates. When it is full, the sender blocks.
+pub const UPDATE_CAPACITY: usize = 16_384;
+/// Capacity of a shard's queue of outgoing control and PPP messages. Further messages are rejected.
+pub const OUTGOING_CAPACITY: usize = 8192;
+/// Capacity of a shard's queue of datagram batches from other shards. Further datagrams are dropped and
+/// counted.
+pub const HAND_OVER_CAPACITY: usize = 1024;
+
+/// Capacity of a shard's queue of packet batches for anchored sessions, from other nodes or shards. Further
+/// packets are dropped and counted.
+pub const PASSED_CAPACITY: usize = 1024;
+
+/// A message that the control plane wants sent.
+#[derive(Debug)]
+pub(crate) enum Outgoing {
+    Control {
+        tunnel: Option<TunnelId>,
+        local: Option<SocketAddr>,
+        peer: SocketAddr,
+        datagram: Vec<u8>,
+    },
+    Ppp {
+        route: PppRoute,
+        frame: Vec<u8>,
+        fresh_until: Option<Duration>,
+    },
+}
+
+/// Datagrams that another shard received in one message.
+#[derive(Debug)]
+pub(crate) struct HandedOver {
+    pub(crate) from: SocketAddr,
+    pub(crate) to: SocketAddr,
+    /// The datagrams, concatenated.
+    pub(crate) octets: Vec<u8>,
+    /// Size of each datagram but the last.
+    pub(crate) segment: usize,
+    /// TOS or Traffic Class of the IP header.
+    pub(crate) tos: u8,
+    pub(crate) via: Via,
+}
+
+impl HandedOver {
+    /// Returns the ranges of the datagrams in `octets`.
+    pub(crate) fn segments(&self) -> Segments {
+        Segments::new(0..self.octets.len(), self.segment)
+    }
+}
+
+/// The receiving ends of a packet thread's channels.
+pub(crate) struct Mailbox {
+    pub(crate) updates: Receiver<TableUpdate>,
+    pub(crate) outgoing: Receiver<Outgoing>,
+    pub(crate) handed_over: Receiver<HandedOver>,
+    pub(crate) passed: Receiver<Parcel>,
+    pub(crate) wake: Arc<Wake>,
+}
+
+/// The sending ends of a packet thread's channels.
+#[derive(Clone)]
+pub(crate) struct Remote {
+    pub(crate) updates: Sender<TableUpdate>,
+    pub(crate) outgoing: Sender<Outgoing>,
+    pub(crate) handed_over: Sender<HandedOver>,
+    pub(crate) passed: Sender<Parcel>,
+    pub(crate) wake: Arc<Wake>,
+}
+
+/// Creates both ends of one shard's channels.
+pub(crate) fn open() -> io::Result<(Mailbox, Remote)> {
+    let (updates_sender, updates) = bounded(UPDATE_CAPACITY);
+    let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);
+    let (handed_over_sender, handed_over) = bounded(HAND_OVER_CAPACITY);
+    let (passed_sender, passed) = bounded(PASSED_CAPACITY);
+    let wake = Arc::new(Wake::new()?);
+    let remote = Remote {
+        updates: updates_sender,
+        outgoing: outgoing_sender,
+        handed_over: handed_over_sender,
+        passed: passed_sender,
+        wake: Arc::clone(&wake),
+    };
+    Ok((
+        Mailbox {
+            updates,
+            outgoing,
+            handed_over,
+            passed,
+            wake,
+        },
+        remote,
+    ))
+}

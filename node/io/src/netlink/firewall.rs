@@ -1,0 +1,223 @@
+//! Detects nftables and legacy iptables rules that filter or translate the packets that this host forwards.
+
+use std::{fmt, fs, io};
+
+use super::notrack::table_of;
+use super::route_lookup::attribute;
+use super::{Netlink, Request, port_guard};
+
+/// Constants from nfnetlink.h, nf_tables.h and nfnetlink_hook.h that libc lacks.
+const GET_CHAINS: u16 = 10 << 8 | 4;
+const CHAIN_TABLE: u16 = 1;
+const CHAIN_NAME: u16 = 3;
+const CHAIN_HOOK: u16 = 4;
+const CHAIN_POLICY: u16 = 5;
+const CHAIN_USES: u16 = 6;
+const GET_HOOKS: u16 = 12 << 8;
+const HOOK_NUMBER: u16 = 1;
+const HOOK_FUNCTION: u16 = 4;
+/// Size of `struct nfgenmsg` in bytes: family, version, subsystem.
+const MESSAGE_HEADER: usize = 4;
+/// The netfilter hooks that forwarded packets traverse.
+const PREROUTING: u32 = 0;
+const FORWARD: u32 = 2;
+const POSTROUTING: u32 = 4;
+/// Number of netdev hooks: ingress and egress.
+const DEVICE_HOOKS: u32 = 2;
+const DROP: u32 = 0;
+/// The kernel's hook functions for legacy iptables and ip6tables.
+const OLD_FUNCTIONS: [&[u8]; 2] = [b"ipt_do_table", b"ip6t_do_table"];
+/// The kernel modules for legacy iptables and ip6tables.
+const OLD_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
+
+/// Firewall rules that apply to forwarded packets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Filtering {
+    /// An nftables chain, by table name and chain name. Current versions of iptables also use nftables.
+    Chain(String, String),
+    /// A table of iptables-legacy.
+    Legacy,
+    /// The tables of iptables-legacy may exist, but cannot be listed.
+    Unknown,
+}
+
+impl fmt::Display for Filtering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const APPLIES: &str = "the host applies firewall or NAT rules to forwarded packets";
+        match self {
+            Self::Chain(table, chain) => {
+                write!(f, "{APPLIES} (nftables chain \"{chain}\" of table \"{table}\")")
+            }
+            Self::Legacy => write!(f, "{APPLIES} (iptables-legacy)"),
+            Self::Unknown => {
+                f.write_str("iptables-legacy rules are assumed to exist, because only root can list them")
+            }
+        }
+    }
+}
+
+impl Netlink {
+    /// Returns the first firewall chain or table that applies to forwarded packets. Ignores Holdfast's own
+    /// tables for the interface `tun`. Requires a `NETLINK_NETFILTER` socket.
+    ///
+    /// # Errors
+    /// EPERM without CAP_NET_ADMIN.
+    pub(crate) fn filtering(&mut self, tun: &str) -> io::Result<Option<Filtering>> {
+        let own = [table_of(tun), port_guard::table_of(tun)];
+        let mut found = None;
+        let asked = self.ask_for(about(libc::AF_UNSPEC, GET_CHAINS), |_, message| {
+            found = found
+                .take()
+                .or_else(|| filtering(message).filter(|(table, _)| !own.contains(table)));
+        });
+        match asked {
+            // The kernel has no nf_tables.
+            Err(error) if lacks(&error) => {}
+            outcome => outcome?,
+        }
+        match found {
+            Some((table, chain)) => Ok(Some(Filtering::Chain(table, chain))),
+            None => self.old_filtering(),
+        }
+    }
+
+    /// Detects tables of iptables-legacy, including empty ones.
+    fn old_filtering(&mut self) -> io::Result<Option<Filtering>> {
+        let mut is_there = false;
+        for family in [libc::AF_INET, libc::AF_INET6] {
+            for hook in [PREROUTING, FORWARD, POSTROUTING] {
+                let mut question = about(family, GET_HOOKS);
+                question.attribute(HOOK_NUMBER, &hook.to_be_bytes());
+                let asked = self.ask_for(question, |_, message| {
+                    let function = message
+                        .get(MESSAGE_HEADER..)
+                        .and_then(|attributes| attribute(attributes, HOOK_FUNCTION));
+                    is_there |= function.is_some_and(|function| {
+                        let name = function.strip_suffix(&[0]).unwrap_or(function);
+                        OLD_FUNCTIONS.contains(&name)
+                    });
+                });
+                match asked {
+                    Err(error) if lacks(&error) => return Ok(old_tables()),
+                    outcome => outcome?,
+                }
+            }
+        }
+        Ok(is_there.then_some(Filtering::Legacy))
+    }
+}
+
+/// Detects iptables-legacy through /proc, for kernels that cannot list netfilter hooks, such as Debian's.
+fn old_tables() -> Option<Filtering> {
+    OLD_MODULES.iter().find_map(
+        |module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
+            Ok(names) => (!names.is_empty()).then_some(Filtering::Legacy),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // Only root may read the file.
+            Err(_) => {
+                let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
+                (!is_unused(module, &modules)).then_some(Filtering::Unknown)
+            }
+        },
+    )
+}
+
+/// Returns whether `module` is loaded but has no users. systemd loads `ip_tables` on every host, but each
+/// table is a separate module that uses it.
+fn is_unused(module: &str, modules: &str) -> bool {
+    // The columns are name, size and use count.
+    let mut lines = modules.lines().map(|line| line.split(' '));
+    lines.any(|mut words| words.next() == Some(module) && words.nth(1) == Some("0"))
+}
+
+/// Returns whether the error means that the kernel lacks the subsystem.
+fn lacks(error: &io::Error) -> bool {
+    matches!(
+        error.raw_os_error(),
+        Some(libc::EINVAL | libc::ENOENT | libc::EOPNOTSUPP)
+    )
+}
+
+fn about(family: libc::c_int, kind: u16) -> Request {
+    let mut request = Request::new(kind, libc::NLM_F_DUMP);
+    request.octets(&[family as u8, 0, 0, 0]);
+    request
+}
+
+/// Returns the table and name of a chain if forwarded packets traverse it, and it has rules or a drop policy.
+fn filtering(message: &[u8]) -> Option<(String, String)> {
+    let family = i32::from(*message.first()?);
+    let attributes = message.get(MESSAGE_HEADER..)?;
+    let number = |attributes: &[u8], kind: u16| {
+        let value = attribute(attributes, kind)?;
+        Some(u32::from_be_bytes(value.try_into().ok()?))
+    };
+    let text = |kind: u16| {
+        let value = attribute(attributes, kind)?;
+        let value = value.strip_suffix(&[0]).unwrap_or(value);
+        Some(String::from_utf8_lossy(value).into_owned())
+    };
+    let hook = number(attribute(attributes, CHAIN_HOOK)?, 1)?;
+    let is_passed = match family {
+        libc::NFPROTO_INET | libc::NFPROTO_IPV4 | libc::NFPROTO_IPV6 => {
+            [PREROUTING, FORWARD, POSTROUTING].contains(&hook)
+        }
+        libc::NFPROTO_NETDEV => hook < DEVICE_HOOKS,
+        _ => false,
+    };
+    // The use count of a base chain equals its number of rules.
+    let has_rules = number(attributes, CHAIN_USES).is_none_or(|uses| uses > 0);
+    let drops = number(attributes, CHAIN_POLICY) == Some(DROP);
+    (is_passed && (has_rules || drops)).then_some((text(CHAIN_TABLE)?, text(CHAIN_NAME)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Builds the message for chain `c` of table `t`.
+    fn chain(family: i32, hook: u32, policy: u32, uses: u32) -> Vec<u8> {
+        let mut place = Request(Vec::new());
+        place.attribute(1, &hook.to_be_bytes());
+        let mut message = Request(vec![family as u8, 0, 0, 0]);
+        message.attribute(CHAIN_TABLE, b"t\0");
+        message.attribute(CHAIN_NAME, b"c\0");
+        message.attribute(CHAIN_HOOK, &place.0);
+        message.attribute(CHAIN_POLICY, &policy.to_be_bytes());
+        message.attribute(CHAIN_USES, &uses.to_be_bytes());
+        message.0
+    }
+
+    #[test]
+    fn a_module_that_nobody_uses_has_no_tables() {
+        let modules = "ip6_tables 36864 1 ip6table_nat, Live 0x0\nip_tables 36864 0 - Live 0x0\n";
+        assert_eq!(
+            OLD_MODULES.map(|module| is_unused(module, modules)),
+            [true, false]
+        );
+        assert!(!is_unused("ip_tables", ""), "it is built in");
+    }
+
+    #[test]
+    fn an_empty_chain_filters_nothing_unless_it_drops() {
+        const INPUT: u32 = 1;
+        const ACCEPT: u32 = 1;
+        let cases = [
+            (libc::NFPROTO_IPV4, FORWARD, ACCEPT, 1, true),
+            (libc::NFPROTO_IPV4, FORWARD, ACCEPT, 0, false),
+            (libc::NFPROTO_IPV4, FORWARD, DROP, 0, true),
+            (libc::NFPROTO_INET, POSTROUTING, ACCEPT, 2, true),
+            (libc::NFPROTO_INET, INPUT, DROP, 2, false),
+            (libc::NFPROTO_BRIDGE, FORWARD, ACCEPT, 2, false),
+            (libc::NFPROTO_NETDEV, 0, ACCEPT, 2, true),
+        ];
+        for (family, hook, policy, uses, expected) in cases {
+            let message = chain(family, hook, policy, uses);
+            let expected = expected.then(|| ("t".to_owned(), "c".to_owned()));
+            assert_eq!(filtering(&message), expected, "{family} {hook} {policy} {uses}");
+            for length in 0..message.len() {
+                let _ = filtering(&message[..length]);
+            }
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Lists this host's network interfaces, with their VLAN, bond, qdisc and XDP settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::route_lookup::{attribute, word};
+use super::{Netlink, Request};
+
+/// Size of `struct ifinfomsg` in bytes: family, padding, type, index, flags, change.
+const LINK_HEADER: usize = 16;
+/// `RTEXT_FILTER_SKIP_STATS` omits the interface counters, which keeps the reply short.
+const WITHOUT_COUNTERS: u32 = 8;
+/// Constants from if_link.h that libc lacks.
+const LINK_NAMESPACE: u16 = 37;
+const PROGRAM: u16 = 43;
+const PROGRAM_ID: u16 = 4;
+const VLAN_ID: u16 = 1;
+const VLAN_PRIORITIES: u16 = 3;
+const VLAN_PROTOCOL: u16 = 5;
+const BOND_MODE: u16 = 1;
+const BOND_HASH_POLICY: u16 = 14;
+/// `IFF_RUNNING` follows the carrier with a delay of up to a second, and the kernel transmits only when both are set.
+const CARRIER: u32 = (libc::IFF_LOWER_UP | libc::IFF_RUNNING) as u32;
+/// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
+const QDISC_HEADER: usize = 20;
+
+/// A network interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Link {
+    /// Interface index. A recreated interface gets a new index.
+    pub index: u32,
+    /// Interface name.
+    pub name: String,
+    /// Link type, such as `vlan` or `bridge`. Empty for most NICs.
+    pub kind: String,
+    /// MAC address of an Ethernet interface.
+    pub address: Option<[u8; 6]>,
+    /// Maximum size of an IP packet in bytes.
+    pub mtu: u32,
+    /// Index of the parent interface, if that is in the same network namespace.
+    pub below: Option<u32>,
+    /// Index of the bridge or bond that the interface belongs to.
+    pub master: Option<u32>,
+    /// VLAN settings, if the interface is a VLAN.
+    pub vlan: Option<Vlan>,
+    /// Bond settings, if the interface is a bond.
+    pub bond: Option<Bond>,
+    /// The kinds of its root qdisc and of all qdiscs that an operator has added, such as `mq` and `tbf` (tc(8)).
+    pub qdiscs: BTreeSet<String>,
+    /// ID of the attached XDP program, or 0 if there is none.
+    pub program: u32,
+    /// Whether it is up and has a carrier.
+    pub has_carrier: bool,
+}
+
+/// Settings of a VLAN interface.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vlan {
+    /// VLAN ID.
+    pub id: u16,
+    /// Whether the tag is IEEE 802.1Q rather than 802.1ad (Q-in-Q).
+    pub is_plain: bool,
+    /// Whether an egress QoS map sets the priority of the VLAN's frames.
+    pub has_priorities: bool,
+}
+
+/// How a bond distributes frames over its members. The values use the names from ip-link(8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bond {
+    /// Bonding mode, such as `802.3ad`.
+    pub mode: &'static str,
+    /// Its `xmit_hash_policy`, such as `layer3+4`.
+    pub hash_policy: &'static str,
+}
+
+impl Netlink {
+    /// Lists all interfaces of this network namespace.
+    ///
+    /// # Errors
+    /// The netlink request failed or timed out.
+    pub fn links(&mut self) -> io::Result<Vec<Link>> {
+        let mut question = Request::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
+        question.octets(&[0; LINK_HEADER]);
+        question.attribute(libc::IFLA_EXT_MASK, &WITHOUT_COUNTERS.to_ne_bytes());
+        let mut links = Vec::new();
+        self.ask_for(question, |kind, message| {
+            if kind == libc::RTM_NEWLINK {
+                links.extend(link(message));
+            }
+        })?;
+        self.add_qdiscs(&mut links)?;
+        Ok(links)
+    }
+
+    /// Adds the operator's qdiscs to `links`. A link message names only the root qdisc, which on a multiqueue
+    /// NIC is usually `mq`.
+    fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
+        let mut by_index: BTreeMap<u32, &mut Link> =
+            links.iter_mut().map(|link| (link.index, link)).collect();
+        let mut question = Request::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
+        question.octets(&[0; QDISC_HEADER]);
+        let asked = self.ask_for(question, |_, message| {
+            if let Some((index, kind)) = qdisc(message)
+                && let Some(link) = by_index.get_mut(&index)
+            {
+                link.qdiscs.insert(kind);
+            }
+        });
+        match asked {
+            // A kernel without traffic control.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            asked => asked,
+        }
+    }
+}
+
+/// The interface index and the kind of a qdisc that an operator has added. The kernel's default qdiscs have handle 0.
+fn qdisc(message: &[u8]) -> Option<(u32, String)> {
+    let kind = attribute(message.get(QDISC_HEADER..)?, libc::TCA_KIND)?;
+    let (index, handle) = (word(&message[4..8])?, word(&message[8..12])?);
+    (handle != 0).then(|| (index, text(kind)))
+}
+
+fn link(message: &[u8]) -> Option<Link> {
+    let head = message.get(..LINK_HEADER)?;
+    let attributes = &message[LINK_HEADER..];
+    let of = |kind: u16| attribute(attributes, kind);
+    let number = |kind: u16| of(kind).and_then(word);
+    let info = of(libc::IFLA_LINKINFO).unwrap_or_default();
+    let kind = attribute(info, libc::IFLA_INFO_KIND)
+        .map(text)
+        .unwrap_or_default();
+    let data = attribute(info, libc::IFLA_INFO_DATA).unwrap_or_default();
+    let is_ethernet = u16::from_ne_bytes([head[2], head[3]]) == libc::ARPHRD_ETHER;
+    let address = of(libc::IFLA_ADDRESS).and_then(|address| address.try_into().ok());
+    Some(Link {
+        index: word(&head[4..8])?,
+        name: text(of(libc::IFLA_IFNAME)?),
+        vlan: (kind == "vlan").then(|| vlan(data)).flatten(),
+        bond: (kind == "bond").then(|| bond(data)),
+        kind,
+        address: address.filter(|_| is_ethernet),
+        mtu: number(libc::IFLA_MTU).unwrap_or_default(),
+        below: number(libc::IFLA_LINK).filter(|_| of(LINK_NAMESPACE).is_none()),
+        master: number(libc::IFLA_MASTER),
+        qdiscs: of(libc::IFLA_QDISC).map(text).into_iter().collect(),
+        program: of(PROGRAM)
+            .and_then(|program| attribute(program, PROGRAM_ID).and_then(word))
+            .unwrap_or_default(),
+        has_carrier: word(&head[8..12])? & CARRIER == CARRIER,
+    })
+}
+
+fn vlan(data: &[u8]) -> Option<Vlan> {
+    let id = attribute(data, VLAN_ID)?;
+    let protocol = attribute(data, VLAN_PROTOCOL);
+    Some(Vlan {
+        id: u16::from_ne_bytes(id.try_into().ok()?),
+        is_plain: protocol.is_none_or(|protocol| protocol == (libc::ETH_P_8021Q as u16).to_be_bytes()),
+        has_priorities: attribute(data, VLAN_PRIORITIES).is_some(),
+    })
+}
+
+fn bond(data: &[u8]) -> Bond {
+    // In the order of their numbers in if_bonding.h.
+    const MODES: &[&str] = &[
+        "balance-rr",
+        "active-backup",
+        "balance-xor",
+        "broadcast",
+        "802.3ad",
+        "balance-tlb",
+        "balance-alb",
+    ];
+    const HASH_POLICIES: &[&str] = &[
+        "layer2",
+        "layer3+4",
+        "layer2+3",
+        "encap2+3",
+        "encap3+4",
+        "vlan+srcmac",
+    ];
+    let name = |kind, names: &[&'static str]| {
+        let number = attribute(data, kind).and_then(<[u8]>::first);
+        let name = number.and_then(|number| names.get(usize::from(*number)));
+        name.copied().unwrap_or("unknown")
+    };
+    Bond {
+        mode: name(BOND_MODE, MODES),
+        hash_policy: name(BOND_HASH_POLICY, HASH_POLICIES),
+    }
+}
+
+/// Decodes a NUL-terminated string.
+fn text(octets: &[u8]) -> String {
+    let end = octets
+        .iter()
+        .position(|octet| *octet == 0)
+        .unwrap_or(octets.len());
+    String::from_utf8_lossy(&octets[..end]).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attributes(all: &[(u16, &[u8])]) -> Vec<u8> {
+        let mut inner = Request(Vec::new());
+        for (kind, value) in all {
+            inner.attribute(*kind, value);
+        }
+        inner.0
+    }
+
+    /// Builds the kernel's link message for VLAN `eth1.7` on interface 3.
+    fn message(protocol: i32, more: &[(u16, &[u8])]) -> Vec<u8> {
+        let mut head = vec![0; LINK_HEADER];
+        (head[2], head[4]) = (1, 9);
+        let protocol = (protocol as u16).to_be_bytes();
+        let id = 7u16.to_ne_bytes();
+        let data = [&[(VLAN_ID, &id[..]), (VLAN_PROTOCOL, &protocol)], more].concat();
+        let info = attributes(&[
+            (libc::IFLA_INFO_KIND, b"vlan\0"),
+            (libc::IFLA_INFO_DATA, &attributes(&data)),
+        ]);
+        let program = attributes(&[(PROGRAM_ID, &5u32.to_ne_bytes())]);
+        head.extend(attributes(&[
+            (libc::IFLA_IFNAME, b"eth1.7\0"),
+            (libc::IFLA_ADDRESS, &[2, 0, 0, 0, 0, 9]),
+            (libc::IFLA_MTU, &1500u32.to_ne_bytes()),
+            (libc::IFLA_LINK, &3u32.to_ne_bytes()),
+            (libc::IFLA_QDISC, b"htb\0"),
+            (PROGRAM, &program),
+            (libc::IFLA_LINKINFO, &info),
+        ]));
+        head
+    }
+
+    #[test]
+    fn a_vlan_names_the_interface_below() {
+        let mut expected = Link {
+            index: 9,
+            name: "eth1.7".into(),
+            kind: "vlan".into(),
+            address: Some([2, 0, 0, 0, 0, 9]),
+            mtu: 1500,
+            below: Some(3),
+            master: None,
+            vlan: Some(Vlan {
+                id: 7,
+                is_plain: true,
+                has_priorities: false,
+            }),
+            bond: None,
+            qdiscs: ["htb".into()].into(),
+            program: 5,
+            has_carrier: false,
+        };
+        let message_of = message(libc::ETH_P_8021Q, &[]);
+        assert_eq!(link(&message_of).as_ref(), Some(&expected));
+        for length in 0..message_of.len() {
+            assert_ne!(link(&message_of[..length]).as_ref(), Some(&expected), "{length}");
+        }
+        expected.vlan = Some(Vlan {
+            id: 7,
+            is_plain: false,
+            has_priorities: true,
+        });
+        let provider = message(0x88a8, &[(VLAN_PRIORITIES, &[0; 8])]);
+        assert_eq!(link(&provider), Some(expected));
+    }
+
+    #[test]
+    fn this_host_has_a_loopback_which_is_no_ethernet() {
+        let mut netlink = Netlink::open().expect("anybody may ask");
+        let links = netlink.links().expect("answered");
+        let loopback = links.iter().find(|link| link.name == "lo").expect("each has one");
+        assert!(loopback.has_carrier);
+        assert!(loopback.index > 0 && loopback.address.is_none(), "{loopback:?}");
+    }
+}

@@ -1,0 +1,231 @@
+//! Exempts the packets of subscribers and LACs from connection tracking, with an nftables table of `notrack` rules.
+//!
+//! Routing can be asymmetric, so a node may see only one direction of a connection. Conntrack marks such packets as
+//! invalid, and Kubernetes and many firewalls then drop them. The table belongs to the socket that created it, so it
+//! vanishes with the process (`NFT_TABLE_F_OWNER`, Linux 5.12).
+
+use std::io::{self, Read, Write};
+
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::{HEADER, PATIENCE, Request};
+
+/// Constants from nfnetlink.h and nf_tables.h that libc lacks.
+const NFTABLES: u16 = 10;
+const BATCH_BEGIN: u16 = 0x10;
+const BATCH_END: u16 = 0x11;
+pub(super) const NEW_TABLE: u16 = NFTABLES << 8;
+pub(super) const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
+pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
+const NEW_RULE: u16 = NFTABLES << 8 | 6;
+pub(crate) const NESTED: u16 = 1 << 15;
+const OWNER: u32 = 2;
+/// Chain priority `raw`, which runs before connection tracking.
+const RAW: i32 = -300;
+const PREROUTING: u32 = 0;
+const OUTPUT: u32 = 3;
+const REGISTER: u32 = 1;
+/// Keys of the nftables `meta` expression.
+const INPUT_INTERFACE: u32 = 6;
+const OUTPUT_INTERFACE: u32 = 7;
+const PROTOCOL: u32 = 16;
+/// Offsets of the ports in a UDP header.
+const SOURCE: u32 = 0;
+const DESTINATION: u32 = 2;
+/// Interface names are padded to the size of a register, in bytes.
+const NAME: usize = 16;
+
+/// Owns the nftables table of `notrack` rules. The table exists until this value is dropped.
+#[derive(Debug)]
+pub struct Untracked(#[allow(dead_code, reason = "it keeps the table")] Socket);
+
+impl Untracked {
+    /// Creates the table for subscriber traffic on the interface `tun` and for L2TP traffic on the local
+    /// `ports`. Port 0 means IP protocol 115.
+    ///
+    /// # Errors
+    /// EPERM without CAP_NET_ADMIN; EOPNOTSUPP or ENOENT if the kernel lacks nf_tables or a part of it.
+    pub fn make(tun: &str, ports: &[u16]) -> io::Result<Self> {
+        match send(&batch(tun, ports, OWNER)) {
+            // Older kernels lack the owner flag. The table then outlives the process, and the next process
+            // recreates it.
+            Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EINVAL)) => {
+                send(&batch(tun, ports, 0)).map(Self)
+            }
+            outcome => outcome.map(Self),
+        }
+    }
+}
+
+pub(super) fn table_of(tun: &str) -> String {
+    format!("holdfast-{tun}")
+}
+
+/// Sends an nftables batch, which the kernel applies atomically.
+pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
+    let family = Domain::from(libc::AF_NETLINK);
+    let protocol = Protocol::from(libc::NETLINK_NETFILTER);
+    let mut socket = Socket::new(family, Type::RAW, Some(protocol))?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.write_all(batch)?;
+    loop {
+        let mut answer = [0; 4096];
+        let length = socket.read(&mut answer)?;
+        let word = |at: usize| {
+            answer[..length].get(at..at + 4).map_or(0, |octets| {
+                i32::from_ne_bytes(octets.try_into().expect("four octets"))
+            })
+        };
+        if word(4) as u16 == libc::NLMSG_ERROR as u16 {
+            return match word(HEADER) {
+                0 => Ok(socket),
+                error => Err(io::Error::from_raw_os_error(error.wrapping_neg())),
+            };
+        }
+    }
+}
+
+fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
+    let table = table_of(tun);
+    let mut messages = vec![
+        // Delete the table of an earlier process. Create it first, because deleting a missing table fails.
+        of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, None),
+        of_table(DELETE_TABLE, 0, &table, None),
+        of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, Some(flags)),
+        chain(&table, "in", PREROUTING),
+        chain(&table, "out", OUTPUT),
+        rule(&table, "in", &[meta(INPUT_INTERFACE), is(&name(tun))]),
+        rule(&table, "in", &[way_out(), is(&name(tun))]),
+        rule(&table, "out", &[meta(OUTPUT_INTERFACE), is(&name(tun))]),
+    ];
+    if ports.contains(&0) {
+        messages
+            .extend(["in", "out"].map(|chain| rule(&table, chain, &[meta(PROTOCOL), is(&[IP_PROTOCOL])])));
+    }
+    for port in ports.iter().filter(|port| **port != 0) {
+        for (chain, at) in [("in", DESTINATION), ("out", SOURCE)] {
+            let udp = [meta(PROTOCOL), is(&[libc::IPPROTO_UDP as u8])];
+            let port = [port_at(at), is(&port.to_be_bytes())];
+            messages.push(rule(&table, chain, &[udp, port].concat()));
+        }
+    }
+    transaction(messages)
+}
+
+/// Encodes the messages as one batch, in which only the last message is acknowledged.
+pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
+    let last = messages.len();
+    let mut octets = frame(BATCH_BEGIN).finish(0);
+    for (index, mut message) in messages.into_iter().enumerate() {
+        if index + 1 < last {
+            // One acknowledgement is enough. The kernel reports errors even without this flag.
+            message.0[6] &= !(libc::NLM_F_ACK as u8);
+        }
+        octets.extend(message.finish(index as u32 + 1));
+    }
+    octets.extend(frame(BATCH_END).finish(last as u32 + 1));
+    octets
+}
+
+fn frame(kind: u16) -> Request {
+    let mut request = Request::new(kind, 0);
+    request.0[6] &= !(libc::NLM_F_ACK as u8);
+    // struct nfgenmsg: family, version, subsystem in network order.
+    request.octets(&[0, 0]);
+    request.octets(&NFTABLES.to_be_bytes());
+    request
+}
+
+fn message(kind: u16, flags: libc::c_int) -> Request {
+    let mut request = Request::new(kind, flags);
+    request.octets(&[libc::NFPROTO_INET as u8, 0, 0, 0]);
+    request
+}
+
+fn of_table(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> Request {
+    let mut request = message(kind, flags);
+    request.attribute(1, &text(table));
+    if let Some(marks) = marks {
+        request.attribute(2, &marks.to_be_bytes());
+    }
+    request
+}
+
+fn chain(table: &str, name: &str, hook: u32) -> Request {
+    let mut request = message(NEW_CHAIN, libc::NLM_F_CREATE);
+    request.attribute(1, &text(table));
+    request.attribute(3, &text(name));
+    let hook = [(1, hook.to_be_bytes().to_vec()), (2, RAW.to_be_bytes().to_vec())];
+    request.attribute(4 | NESTED, &attributes(&hook));
+    request.attribute(7, &text("filter"));
+    request
+}
+
+/// Builds a `notrack` rule for packets that match all `expressions`.
+fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> Request {
+    let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
+    request.attribute(1, &text(table));
+    request.attribute(2, &text(chain));
+    let notrack = expression("notrack", &[]);
+    let all: Vec<_> = expressions
+        .iter()
+        .cloned()
+        .chain([notrack])
+        .map(|one| (1 | NESTED, one))
+        .collect();
+    request.attribute(4 | NESTED, &attributes(&all));
+    request
+}
+
+fn meta(key: u32) -> Vec<u8> {
+    expression("meta", &[(1, REGISTER), (2, key)])
+}
+
+/// Builds a `fib` expression that loads the name of the packet's output interface.
+fn way_out() -> Vec<u8> {
+    expression("fib", &[(1, REGISTER), (2, 2), (3, 2)])
+}
+
+fn port_at(offset: u32) -> Vec<u8> {
+    expression("payload", &[(1, REGISTER), (2, 2), (3, offset), (4, 2)])
+}
+
+fn is(value: &[u8]) -> Vec<u8> {
+    let value = attributes(&[(1, value.to_vec())]);
+    let parts = [
+        (1, REGISTER.to_be_bytes().to_vec()),
+        (2, 0u32.to_be_bytes().to_vec()),
+        (3 | NESTED, value),
+    ];
+    attributes(&[(1, text("cmp")), (2 | NESTED, attributes(&parts))])
+}
+
+fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
+    let words: Vec<_> = words
+        .iter()
+        .map(|(kind, word)| (*kind, word.to_be_bytes().to_vec()))
+        .collect();
+    match words.is_empty() {
+        true => attributes(&[(1, text(name))]),
+        false => attributes(&[(1, text(name)), (2 | NESTED, attributes(&words))]),
+    }
+}
+
+pub(crate) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
+    let mut inner = Request(Vec::new());
+    for (kind, value) in all {
+        inner.attribute(*kind, value);
+    }
+    inner.0
+}
+
+pub(super) fn text(text: &str) -> Vec<u8> {
+    [text.as_bytes(), &[0]].concat()
+}
+
+fn name(interface: &str) -> Vec<u8> {
+    let mut octets = interface.as_bytes().to_vec();
+    octets.resize(NAME, 0);
+    octets
+}

@@ -1,0 +1,134 @@
+//! Reads the destinations that this host delivers locally, from the kernel's local routing table: its addresses,
+//! broadcast addresses, multicast groups and local routes for whole networks. It also lists the routes that a Holdfast
+//! process has created.
+
+use std::io;
+use std::os::fd::AsRawFd;
+
+use ipnet::IpNet;
+
+use super::route_lookup::{ROUTE_HEADER, address, attribute, word};
+use super::{Netlink, ROUTE_PROTOCOL, Request};
+
+/// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
+/// option and send all tables.
+const STRICT: libc::c_int = 12;
+
+impl Netlink {
+    /// Returns all IPv4 and IPv6 destinations in the local routing table.
+    ///
+    /// # Errors
+    /// The netlink request failed or timed out.
+    pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
+        let mut networks = Vec::new();
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(own(route)))?;
+        Ok(networks)
+    }
+
+    /// Returns the destination and metric of each Holdfast route through `interface` in `table`.
+    ///
+    /// # Errors
+    /// The netlink request failed or timed out.
+    pub fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
+        let mut routes = Vec::new();
+        self.dump_routes(0, ROUTE_PROTOCOL, |route| {
+            routes.extend(ours(route, interface, table))
+        })?;
+        Ok(routes)
+    }
+
+    /// Dumps the routes that match `table` and `protocol`. A value of 0 matches all.
+    fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+        let on: libc::c_int = 1;
+        let length = size_of_val(&on) as libc::socklen_t;
+        // SAFETY: the descriptor is open, and the value is an int of the given length. If the call fails, the
+        // kernel sends additional routes, which the callers filter out.
+        let _ = unsafe {
+            let value = std::ptr::from_ref(&on).cast();
+            libc::setsockopt(self.socket.as_raw_fd(), libc::SOL_NETLINK, STRICT, value, length)
+        };
+        for family in [libc::AF_INET, libc::AF_INET6] {
+            // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type; its flags follow.
+            self.dump_family([family as u8, 0, 0, 0, table, protocol, 0, 0], &mut take)?;
+        }
+        Ok(())
+    }
+
+    fn dump_family(&mut self, which: [u8; 8], mut take: impl FnMut(&[u8])) -> io::Result<()> {
+        let mut question = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
+        question.octets(&which);
+        question.octets(&0u32.to_ne_bytes());
+        let asked = self.ask_for(question, |kind, route| {
+            if kind == libc::RTM_NEWROUTE {
+                take(route);
+            }
+        });
+        match asked {
+            // A host without IPv6 has no such table.
+            Err(error)
+                if matches!(
+                    error.raw_os_error(),
+                    Some(libc::ENOENT | libc::EAFNOSUPPORT | libc::EOPNOTSUPP)
+                ) =>
+            {
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+/// Returns the destination of a route if the route is in the local table.
+fn own(route: &[u8]) -> Option<IpNet> {
+    let head = route.get(..ROUTE_HEADER)?;
+    let (length, table) = (head[1], head[4]);
+    let to = address(attribute(&route[ROUTE_HEADER..], libc::RTA_DST)?)?;
+    (table == libc::RT_TABLE_LOCAL)
+        .then(|| IpNet::new(to, length).ok())
+        .flatten()
+}
+
+fn ours(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {
+    let (head, attributes) = route.split_at_checked(ROUTE_HEADER)?;
+    let (length, protocol) = (head[1], head[5]);
+    let number = |kind| attribute(attributes, kind).and_then(word);
+    let to = IpNet::new(address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
+    let is_meant =
+        (protocol, number(libc::RTA_OIF)?, number(libc::RTA_TABLE)?) == (ROUTE_PROTOCOL, interface, table);
+    is_meant.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn route(table: u8, to: [u8; 4], length: u8) -> Vec<u8> {
+        let mut route = vec![0; ROUTE_HEADER];
+        (route[1], route[4]) = (length, table);
+        route.extend(8u16.to_ne_bytes());
+        route.extend(libc::RTA_DST.to_ne_bytes());
+        route.extend(to);
+        route
+    }
+
+    #[test]
+    fn routes_of_the_local_table_alone_are_ours_and_one_may_be_cut_anywhere() {
+        let ours = route(255, [127, 0, 0, 0], 8);
+        assert_eq!(own(&ours), "127.0.0.0/8".parse().ok());
+        assert_eq!(own(&route(254, [10, 1, 0, 0], 16)), None);
+        for length in 0..ours.len() {
+            assert_eq!(own(&ours[..length]), None);
+        }
+    }
+
+    #[test]
+    fn this_host_takes_its_loopback_and_is_asked_again_and_again() {
+        let mut netlink = Netlink::open().expect("anybody may ask");
+        let home = std::net::IpAddr::from([127, 0, 0, 1]);
+        for _ in 0..2 {
+            let own = netlink.own_networks().expect("answered");
+            assert!(own.iter().any(|net| net.contains(&home)), "{own:?}");
+        }
+        assert!(netlink.find_route(None, home).expect("answered").is_some());
+    }
+}

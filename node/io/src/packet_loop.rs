@@ -1,0 +1,372 @@
+//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding table.
+//!
+//! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one bounded batch
+//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane, for
+//! another shard or for another node are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
+//! packet.
+//!
+//! Updates are applied again between receiving a batch and processing it, so every update that was sent before a
+//! datagram arrived applies to that datagram.
+//!
+//! Before each batch, the thread checks whether this node may still forward. A node that has been isolated from its
+//! cluster for too long drops all user data and answers no echo requests, because the addresses may have been
+//! reassigned.
+//!
+//! After a stall, the thread first clears the packets that have queued up ([`backlog`]).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_dataplane::offload::Coalescer;
+use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
+use tokio::sync::mpsc;
+
+use super::batch::{ReceiveBatch, SendBatch};
+use super::event_limiter::Allowance;
+use super::icmp_source::Accepted;
+use super::inbound::Inbound;
+use super::inter_node::Passage;
+use super::inter_node::bundle::Parcel;
+use super::inter_node::sockets::Sockets;
+use super::mailbox::{Mailbox, Remote};
+use super::packet_capture::Tap;
+use super::path_mtu_query::PathProbe;
+use super::poller::Poller;
+use super::process::stall::StallDetector;
+use super::process::thread_progress::Pulse;
+use super::socket::ShardSocket;
+use super::trunk::Trunks;
+use super::tun::{TunQueue, WriteRing};
+use super::xdp::Ring;
+use super::{MAX_DATAGRAM, clock};
+use anchored_sessions::Members;
+use backlog::Keep;
+use ethernet::Ethernet;
+use icmp_errors::Errors;
+use line_probes::Probing;
+use shaping::Shapers;
+use trace_capture::Tapping;
+
+mod anchored_sessions;
+mod backlog;
+mod cross_shard;
+mod echoes;
+mod egress;
+mod ethernet;
+mod filtering;
+mod from_core;
+mod icmp_errors;
+mod ingress;
+mod line_probes;
+mod mac_announcements;
+mod mppe_encryption;
+#[cfg(test)]
+mod offload_tests;
+mod path_mtu_retry;
+mod shaping;
+mod trace_capture;
+mod tunnel_switching;
+
+const LOG_TARGET: &str = "holdfast::io::shard";
+
+/// The settings, descriptors and channels that a packet thread starts with.
+pub(crate) struct Shard {
+    pub(crate) policy: Policy,
+    pub(crate) sockets: Vec<ShardSocket>,
+    pub(crate) tun: Option<TunQueue>,
+    /// Delivers the fast path's ring, if one is ever created.
+    pub(crate) coming_ring: crossbeam_channel::Receiver<Ring>,
+    /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
+    pub(crate) has_backlog: bool,
+    pub(crate) mailbox: Mailbox,
+    /// Mailboxes of all shards, including this one.
+    pub(crate) shards: Vec<Remote>,
+    /// Channels to the control threads of all shards.
+    pub(crate) inbound: Vec<mpsc::Sender<Inbound>>,
+    /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
+    pub(crate) passage: Option<(Arc<dyn Passage>, Sockets)>,
+    pub(crate) counters: Arc<ShardCounters>,
+    pub(crate) stop: Arc<AtomicBool>,
+    /// Milliseconds since boot until which user data may be forwarded.
+    pub(crate) forward_until_ms: Arc<AtomicU64>,
+    /// Milliseconds since boot until which this node's table is current enough to report an address as
+    /// unassigned.
+    pub(crate) knows_until_ms: Arc<AtomicU64>,
+    /// The local source addresses that the kernel accepts from the TUN device.
+    pub(crate) accepted: Accepted,
+    /// The trunks of Ethernet pseudowires, and the lease for them.
+    pub(crate) trunks: Arc<Trunks>,
+    /// Selects the packets to copy for an operator's packet trace.
+    pub(crate) tap: Arc<Tap>,
+    /// Reports progress to the thread watchdog on each wakeup.
+    pub(crate) pulse: Pulse,
+}
+
+impl Shard {
+    /// Runs the event loop until `stop` is set.
+    pub(crate) fn run(self) {
+        let mut poller = Poller::default();
+        let wake = poller.add(&*self.mailbox.wake);
+        let sockets = self.sockets.iter().map(|socket| poller.add(socket)).collect();
+        let tun = self.tun.as_ref().map(|tun| poller.add(tun));
+        let members = self
+            .passage
+            .as_ref()
+            .map(|(_, sockets)| poller.add(&sockets.receiving));
+        let ring = poller.reserve();
+        let mut worker = Worker::new(self);
+        let mut receive = ReceiveBatch::new();
+        let mut ready = Ready {
+            trunks: poller.len(),
+            poller,
+            wake,
+            sockets,
+            members,
+            tun,
+            ring,
+        };
+        if worker.shard.has_backlog {
+            worker.clear_backlog(&mut receive, Keep::Nothing);
+        }
+        while !worker.shard.stop.load(Ordering::Acquire) {
+            worker.round(&mut ready, &mut receive);
+        }
+        worker.send_last();
+    }
+}
+
+/// The descriptors and their indexes in the poller.
+struct Ready {
+    poller: Poller,
+    wake: usize,
+    sockets: Vec<usize>,
+    members: Option<usize>,
+    tun: Option<usize>,
+    ring: usize,
+    /// Index of the first trunk. The trunks come last, because they change.
+    trunks: usize,
+}
+
+struct Worker {
+    shard: Shard,
+    table: ForwardingTable,
+    send: SendBatch,
+    /// Collects the packets of the current batch that will be written to the TUN device.
+    coalescer: Coalescer,
+    /// Writes many packets to the TUN device in one system call, if the kernel allows it.
+    ring: Option<WriteRing>,
+    /// Datagrams of the current GRO message that belong to other shards, indexed by shard.
+    leaving: Vec<Vec<u8>>,
+    /// Delivers the packets that the fast path redirects to the shaping queues.
+    fast_ring: Option<Ring>,
+    /// Packets of other shards' anchored sessions that were collected in this iteration, indexed by shard.
+    parcels: Vec<Parcel>,
+    /// Inter-node forwarding state. `None` on a standalone node.
+    members: Option<Members>,
+    /// The end of the ownership lease, as read before the latest table updates were applied. Trunks and MPPE
+    /// keys need the lease.
+    lease: Duration,
+    ethernet: Ethernet,
+    probing: Probing,
+    /// Set while the send batch has MPPE packets: the time by which they must leave.
+    encrypted_until: Option<Duration>,
+    /// Holds the packet that is being fragmented.
+    scratch: Vec<u8>,
+    /// Start of the current iteration, as time since boot.
+    now: Duration,
+    /// Whether user data may be forwarded. Checked before each batch.
+    forwards: bool,
+    errors: Errors,
+    filter_answers: Allowance,
+    lcp_echoes: Allowance,
+    early: Allowance,
+    /// Rate limit for log lines about datagrams that should have been encrypted.
+    clear_text: Allowance,
+    tapping: Tapping,
+    stall: StallDetector,
+    /// Set while the backlog of a stall is cleared.
+    clearing: Option<Keep>,
+    shapers: Shapers,
+    paths: PathProbe,
+    /// Whether the thread has just slept. The first packet may then be the only one, so it is forwarded
+    /// before the thread reads more.
+    slept: bool,
+}
+
+/// A poll that takes longer than this has slept. A poll that returns immediately takes a tenth of this time.
+const SLEPT: Duration = Duration::from_micros(5);
+
+impl Worker {
+    /// Counts dropped packets for the shard, and for the session at this index.
+    fn count_drops_of(&self, session: u32, reason: DropReason, packets: u32) {
+        self.shard.counters.count_drops(reason, packets.into());
+        let shared = &self.table.session(session).shared;
+        shared.count_drops(self.shard.policy.shard, reason, packets);
+    }
+
+    fn new(mut shard: Shard) -> Self {
+        let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
+        let table = ForwardingTable::new(&listen);
+        let now = clock::since_boot();
+        let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
+        let send = SendBatch::new(&shard.sockets);
+        let ring = offload.header.then(WriteRing::open);
+        let lacks = usize::from(offload.lacks) + send.lacks() + usize::from(matches!(ring, Some(None)));
+        shard.counters.count_fallbacks(lacks as u64);
+        Self {
+            table,
+            send,
+            coalescer: Coalescer::new(offload.tcp, offload.udp),
+            ring: ring.flatten(),
+            leaving: vec![Vec::new(); shard.policy.shards],
+            fast_ring: None,
+            parcels: (0..shard.policy.shards).map(|_| Parcel::default()).collect(),
+            members: shard
+                .passage
+                .take()
+                .map(|passage| Members::new(passage, &shard.policy)),
+            lease: Duration::ZERO,
+            ethernet: Ethernet::default(),
+            probing: Probing::new(now),
+            encrypted_until: None,
+            scratch: vec![0; MAX_DATAGRAM],
+            now,
+            forwards: false,
+            errors: Errors::new(shard.accepted, shard.policy.own_address),
+            filter_answers: Allowance::default(),
+            lcp_echoes: Allowance::default(),
+            early: Allowance::default(),
+            clear_text: Allowance::default(),
+            tapping: Tapping::new(Arc::clone(&shard.tap)),
+            stall: StallDetector::new(now),
+            clearing: None,
+            shapers: Shapers::default(),
+            paths: PathProbe::default(),
+            slept: false,
+            shard,
+        }
+    }
+
+    fn round(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+        self.follow_trunks(&mut ready.poller, ready.trunks);
+        self.wait(ready, receive);
+        self.take_updates();
+        self.send_outgoing();
+        // Handle datagrams from other shards first, because most are older than those in the sockets. They
+        // reach the wrong shard when GRO coalesces one LAC's datagrams for several tunnels.
+        if !self.shard.mailbox.handed_over.is_empty() {
+            self.look_for_stall(receive);
+            self.take_handed_over();
+        }
+        for (socket, index) in ready.sockets.iter().enumerate() {
+            if ready.poller.is_ready(*index) {
+                self.look_for_stall(receive);
+                self.receive(socket, receive);
+            }
+        }
+        if !self.shard.mailbox.passed.is_empty() {
+            self.look_for_stall(receive);
+            self.take_passed();
+        }
+        if ready.members.is_some_and(|index| ready.poller.is_ready(index)) {
+            self.look_for_stall(receive);
+            self.receive_from_members(receive);
+        }
+        if let Some(index) = ready.tun {
+            if ready.poller.is_broken(index) {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    shard = self.shard.policy.shard,
+                    "the TUN device was removed; this packet thread cannot forward packets to or from the \
+                     core"
+                );
+                ready.poller.forget(index);
+            } else if ready.poller.is_ready(index) {
+                self.look_for_stall(receive);
+                self.read_tun();
+            }
+        }
+        self.serve_ring(ready, receive);
+        self.read_trunks(|trunk| ready.poller.is_ready(ready.trunks + trunk));
+        self.announce();
+        self.send_shaped();
+        self.flush();
+        self.send_probes();
+        self.judge_too_big();
+    }
+
+    /// Reads the fast path's ring, once there is one.
+    fn serve_ring(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+        if self.fast_ring.is_some() {
+            if ready.poller.is_ready(ready.ring) {
+                self.look_for_stall(receive);
+                self.read_ring();
+            }
+        } else if let Ok(ring) = self.shard.coming_ring.try_recv() {
+            ready.poller.set(ready.ring, &ring);
+            self.fast_ring = Some(ring);
+            self.read_ring();
+        }
+    }
+
+    /// Waits for a ready descriptor or a timer, and starts the iteration.
+    fn wait(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+        let now = self.look_for_stall(receive);
+        let mailbox = &self.shard.mailbox;
+        let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
+        let timeout = if idle {
+            let timers = self
+                .ethernet
+                .announcements
+                .wait(now)
+                .min(self.probing.schedule.wait(now));
+            let ring = self
+                .fast_ring
+                .as_ref()
+                .map_or(Duration::MAX, |ring| ring.wait(now));
+            self.shapers.wait(now).min(timers).min(ring)
+        } else {
+            Duration::ZERO
+        };
+        self.stall.waits(now, timeout);
+        ready
+            .poller
+            .wait(timeout)
+            .expect("poll(2) takes what this process may have open");
+        if ready.poller.is_ready(ready.wake) {
+            self.shard.mailbox.wake.clear();
+        }
+        self.now = self.look_for_stall(receive);
+        self.slept = self.now.saturating_sub(now) > SLEPT;
+        self.shard.pulse.beat(self.now);
+    }
+
+    /// Applies the table updates that are queued now. Later updates wake the thread again.
+    fn take_updates(&mut self) {
+        for _ in 0..self.shard.mailbox.updates.len() {
+            let Ok(update) = self.shard.mailbox.updates.try_recv() else {
+                return;
+            };
+            if let TableUpdate::Session(entry) = &update {
+                self.shapers.prepare(entry);
+            }
+            if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
+                // Without marks, all datagrams are treated as clear text. The IPsec monitor reports the
+                // cause.
+                self.shard
+                    .sockets
+                    .iter()
+                    .for_each(|socket| _ = socket.report_marks());
+            }
+            if let TableUpdate::Attach(ids, is_attached) = update {
+                self.note_attached(ids, is_attached);
+            }
+            self.follow_lines(&update);
+            self.table.apply(update);
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Forwards the packets of an anchored session to the only thread that may handle them: the tunnel's shard on
+//! the owner node. See [`crate::inter_node`].
+//!
+//! The first four bits of a forwarded packet identify its content:
+//!
+//! | Value | Content |
+//! |---|---|
+//! | 4, 6 | An IP packet for a subscriber. |
+//! | 0 | A frame of a switched session, after an L2TP header with the outgoing leg's local IDs. |
+//! | 1 | An MPPE frame from a subscriber, after the outer TOS and the local IDs. |
+//! | 2 | An Ethernet frame from the peer of a pseudowire, after the same header. |
+//! | 3 | The reply to a probe, for the node that sent the probe. |
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use holdfast_dataplane::DropReason;
+use holdfast_dataplane::downlink::{self, HEADROOM};
+use holdfast_dataplane::uplink::{self, Policy};
+use holdfast_protocol::TunnelId;
+
+use super::Worker;
+use crate::batch::{BATCH, ReceiveBatch};
+use crate::inter_node::bundle::{self, Parcel};
+use crate::inter_node::receiver::Receiver;
+use crate::inter_node::sender::{Sender, Transport};
+use crate::inter_node::sockets::Sockets;
+use crate::inter_node::{Lane, NotPassed, Passage};
+use crate::socket::ShardSocket;
+
+const SWITCHED: u8 = 0;
+const UPSTREAM: u8 = 1;
+const ETHERNET: u8 = 2;
+pub(super) const PROBE_REPLY: u8 = 3;
+
+/// Bytes in front of an upstream frame: the kind, the TOS, the tunnel ID and the session ID.
+const UPSTREAM_HEADER: usize = 6;
+
+/// Maximum forwarded packets to take from the mailbox per loop iteration.
+const PASSED_PER_ROUND: u64 = 4 * BATCH as u64;
+
+/// This thread's sender, receiver and socket for inter-node forwarding.
+pub(super) struct Members {
+    pub(super) sender: Sender,
+    receiver: Receiver,
+    socket: ShardSocket,
+}
+
+impl Members {
+    pub(super) fn new((passage, sockets): (Arc<dyn Passage>, Sockets), policy: &Policy) -> Self {
+        Self {
+            sender: Sender::new(passage.clone(), sockets.sending, policy.shard as Lane),
+            receiver: Receiver::new(passage),
+            socket: sockets.receiving,
+        }
+    }
+}
+
+impl Worker {
+    /// Passes the packet of `length` bytes in the free slot to the node that owns the session.
+    pub(super) fn pass(&mut self, index: u32, length: usize) {
+        let session = self.table.session(index);
+        if !session.open && session.shared.onward().is_none() {
+            return self.count_drops_of(index, DropReason::NotOpen, 1);
+        }
+        let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
+        let tunnel = self.table.tunnel_of(session).id;
+        let members = self.members.as_mut().ok_or(NotPassed::NoOwner);
+        match members.and_then(|members| members.sender.send(self.now, tunnel, packet)) {
+            Ok(transport) => {
+                self.shard.counters.count_passed_on(1);
+                if transport == Transport::Stream {
+                    self.shard.counters.count_passed_by_stream();
+                }
+            }
+            Err(NotPassed::NoOwner)
+                if !downlink::is_anchored_elsewhere(&self.table, session)
+                    && !self.table.is_ethernet(session) =>
+            {
+                self.shard.counters.count_drop(DropReason::NoIpsec);
+            }
+            Err(NotPassed::NoOwner) => self.count_drops_of(index, DropReason::NoOwner, 1),
+            Err(NotPassed::Full) => self.count_drops_of(index, DropReason::PassFull, 1),
+        }
+    }
+
+    /// Passes an MPPE frame from a subscriber to the node that has the session's keys.
+    pub(super) fn pass_upstream(&mut self, index: u32, frame: &[u8], tos: u8) {
+        self.pass_with_ids(index, [UPSTREAM << 4, tos], frame);
+    }
+
+    /// Passes a frame of an Ethernet pseudowire to the node that uses the trunk for it.
+    pub(super) fn pass_frame(&mut self, index: u32, frame: &[u8]) {
+        self.pass_with_ids(index, [ETHERNET << 4, 0], frame);
+    }
+
+    fn pass_with_ids(&mut self, index: u32, [kind, tos]: [u8; 2], frame: &[u8]) {
+        let session = self.table.session(index);
+        let [a, b] = self.table.tunnel_of(session).id.get().to_be_bytes();
+        let [c, d] = session.id.get().to_be_bytes();
+        let Some(slot) = self
+            .free_slot()
+            .get_mut(HEADROOM..HEADROOM + UPSTREAM_HEADER + frame.len())
+        else {
+            return self.count_drops_of(index, DropReason::TooBig, 1);
+        };
+        let (header, rest) = slot.split_at_mut(UPSTREAM_HEADER);
+        header.copy_from_slice(&[kind, tos, a, b, c, d]);
+        rest.copy_from_slice(frame);
+        self.pass(index, UPSTREAM_HEADER + frame.len());
+    }
+
+    /// Forwards the packet of `length` bytes in the free slot to the shard of its session's tunnel. Sending
+    /// from two shards would reorder packets, because they flush at different times, and the peer would drop
+    /// the late ones.
+    pub(super) fn pass_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
+        self.parcels[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
+        if self.parcels[shard].is_full() {
+            self.send_parcel(shard);
+        }
+    }
+
+    /// Sends the packets that have been collected for other shards and other members.
+    pub(super) fn flush_passed(&mut self) {
+        let own = self.shard.policy.shard;
+        for shard in (0..self.parcels.len()).filter(|shard| *shard != own) {
+            if self.parcels[shard].packets > 0 {
+                self.send_parcel(shard);
+            }
+        }
+        if let Some(members) = &mut self.members {
+            let refused = members.sender.flush();
+            self.shard.counters.count_drops(DropReason::PassFull, refused);
+        }
+    }
+
+    fn send_parcel(&mut self, shard: usize) {
+        let parcel = std::mem::take(&mut self.parcels[shard]);
+        let (packets, neighbour) = (parcel.packets, &self.shard.shards[shard]);
+        if neighbour.passed.try_send(parcel).is_ok() {
+            neighbour.wake.notify();
+            self.shard.counters.count_passed_on(packets);
+        } else {
+            self.shard.counters.count_drops(DropReason::PassFull, packets);
+        }
+    }
+
+    /// Handles one batch of datagrams from other members, and returns the number of its messages.
+    pub(super) fn receive_from_members(&mut self, receive: &mut ReceiveBatch) -> usize {
+        let Some(members) = &self.members else { return 0 };
+        let Ok(count) = receive.receive(&members.socket) else {
+            return 0;
+        };
+        self.take_updates();
+        self.shard
+            .counters
+            .count_drops(DropReason::PassFull, receive.lost());
+        for at in 0..count {
+            for place in receive.get(at).into_iter().flat_map(|message| message.segments) {
+                self.unpack(&mut receive.octets()[place]);
+            }
+        }
+        self.take_own_parcel();
+        count
+    }
+
+    /// Decrypts a datagram from another member, and adds each of its packets to the bundle for the packet's
+    /// shard.
+    fn unpack(&mut self, datagram: &mut [u8]) {
+        let Some(members) = &mut self.members else { return };
+        let (policy, parcels) = (self.shard.policy, &mut self.parcels);
+        let unpacked = members
+            .receiver
+            .receive(self.now, &policy, datagram, |tunnel, packet| {
+                let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));
+                parcels[shard].push(tunnel, packet);
+            });
+        if members.receiver.take_gap() {
+            self.probing.note_passage_gap(self.now);
+        }
+        if unpacked.is_err() {
+            self.shard.counters.count_drop(DropReason::PassRefused);
+        }
+        for shard in 0..policy.shards {
+            match self.parcels[shard].is_full() {
+                true if shard == policy.shard => self.take_own_parcel(),
+                true => self.send_parcel(shard),
+                false => {}
+            }
+        }
+    }
+
+    fn take_own_parcel(&mut self) {
+        let own = self.shard.policy.shard;
+        let mut parcel = std::mem::take(&mut self.parcels[own]);
+        self.take_parcel(&mut parcel);
+        parcel.clear();
+        self.parcels[own] = parcel;
+    }
+
+    /// Handles the packet bundles from other shards, and the packets that arrived over the TLS connections.
+    pub(super) fn take_passed(&mut self) {
+        let mut packets = 0;
+        while packets < PASSED_PER_ROUND
+            && let Ok(mut parcel) = self.shard.mailbox.passed.try_recv()
+        {
+            self.take_updates();
+            self.take_parcel(&mut parcel);
+            packets += parcel.packets;
+        }
+    }
+
+    fn take_parcel(&mut self, parcel: &mut Parcel) {
+        self.shard.counters.count_passed_in(parcel.packets);
+        if self.clearing.is_some() {
+            return self
+                .shard
+                .counters
+                .count_drops(DropReason::Backlog, parcel.packets);
+        }
+        if !self.forwards {
+            return self
+                .shard
+                .counters
+                .count_drops(DropReason::Isolated, parcel.packets);
+        }
+        let (bytes, mut at) = (&mut parcel.bytes, 0);
+        while let Some((_, place)) = bundle::record(bytes, at) {
+            at = place.end;
+            let taken = match bytes[place.clone()].first().map(|first| first >> 4) {
+                Some(SWITCHED) => self.take_passed_frame(&bytes[place]),
+                Some(UPSTREAM) => self.take_upstream(bytes, place),
+                Some(ETHERNET) => self.take_passed_ethernet(&bytes[place]),
+                Some(PROBE_REPLY) => self.take_passed_probe_reply(&bytes[place]),
+                _ => self.take_downstream(&bytes[place]),
+            };
+            if let Err(reason) = taken {
+                self.shard.counters.count_drop(reason);
+            }
+        }
+        self.write_coalesced(bytes);
+    }
+
+    fn take_upstream(&mut self, bytes: &mut [u8], place: Range<usize>) -> Result<(), DropReason> {
+        let start = place.start + UPSTREAM_HEADER;
+        let split = bytes[place].split_first_chunk_mut::<UPSTREAM_HEADER>();
+        let (&mut [_, tos, a, b, c, d], frame) = split.ok_or(DropReason::Runt)?;
+        let ids = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let now_ms = self.now.as_millis() as u64;
+        let judged = uplink::classify_passed(&mut self.table, &self.shard.policy, ids, frame, now_ms);
+        if let Some(packet) = self.dispatch(judged, tos, frame) {
+            self.coalesce(bytes, start + packet.start..start + packet.end);
+        }
+        Ok(())
+    }
+
+    fn take_passed_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
+        let (&[_, _, a, b, c, d], frame) = record
+            .split_first_chunk::<UPSTREAM_HEADER>()
+            .ok_or(DropReason::Runt)?;
+        let index = self
+            .table
+            .find_session_again(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let index = index.ok_or(DropReason::UnknownSession)?;
+        if !self.table.is_anchor(self.table.session(index)) {
+            return Err(DropReason::PassAstray);
+        }
+        self.take_frame(index, frame);
+        Ok(())
+    }
+
+    fn take_downstream(&mut self, packet: &[u8]) -> Result<(), DropReason> {
+        let free = self.free_slot()[HEADROOM..].get_mut(..packet.len());
+        free.ok_or(DropReason::Oversize)?.copy_from_slice(packet);
+        // Look up the session by destination address, because the sender's copy of the session table may be
+        // older or newer.
+        let (index, view) = downlink::route(&self.table, packet)?;
+        let session = self.table.session(index);
+        if downlink::is_anchored_elsewhere(&self.table, session)
+            || downlink::anchor_shard(&self.table, session, &self.shard.policy).is_some()
+        {
+            return Err(DropReason::PassAstray);
+        }
+        self.deliver_here(index, view);
+        Ok(())
+    }
+}

@@ -1,0 +1,443 @@
+//! Handles downstream input: the packets that the kernel routes to the TUN interface, and those from the fast
+//! path's ring.
+//!
+//! Ordinary packets and the segments of GSO packets are sent directly from the read buffer
+//! ([`crate::batch`]). A packet that needs a sequence number or encryption, exceeds the session's MTU or
+//! goes to another node is first moved to a slot and then handled individually.
+
+use holdfast_dataplane::DropReason;
+use holdfast_dataplane::downlink::{self, DATA_LEAD, HEADROOM};
+use holdfast_dataplane::ip::View;
+use holdfast_dataplane::offload::split::finish_checksum;
+use holdfast_dataplane::offload::vnet::{Kind, VNET_HEADER};
+use holdfast_dataplane::offload::{Split, VnetHeader};
+use nix::errno::Errno;
+
+use super::Worker;
+use crate::MAX_DATAGRAM;
+use crate::batch::BATCH;
+
+const LOG_TARGET: &str = "holdfast::io::shard::from_core";
+
+/// Maximum reads from the TUN device per loop iteration. A GSO packet is one read.
+const READS_PER_ROUND: usize = 2 * BATCH;
+/// Reading stops for the iteration after this many bytes. This is about 200 us of work, and less than a
+/// socket buffer holds.
+const OCTETS_PER_ROUND: usize = 256 * 1024;
+
+/// Maximum packets to take from the ring per loop iteration.
+const RING_PACKETS_PER_ROUND: usize = 4 * BATCH;
+
+// The L2TP and PPP headers overwrite the virtio-net header in place, so both must have the same length.
+const _: () = assert!(VNET_HEADER == DATA_LEAD);
+
+impl Worker {
+    pub(super) fn read_tun(&mut self) {
+        let mut octets = 0;
+        for _ in 0..READS_PER_ROUND {
+            if !self.send.has_room_to_read() {
+                self.flush();
+            }
+            let Some(tun) = &self.shard.tun else { return };
+            match tun.read(self.send.read_room()) {
+                Ok((header, length)) => {
+                    self.take_packet(&header, length);
+                    octets += length;
+                    if std::mem::take(&mut self.slept) {
+                        self.flush();
+                    }
+                }
+                Err(Errno::EAGAIN) => return,
+                Err(Errno::EINVAL) => self.shard.counters.count_drop(DropReason::MalformedIp),
+                Err(error) => {
+                    tracing::trace!(target: LOG_TARGET, %error, "cannot read from the TUN device");
+                    return;
+                }
+            }
+            if octets >= OCTETS_PER_ROUND {
+                return;
+            }
+        }
+    }
+
+    /// Handles the packets in the ring as if they came from the TUN interface.
+    pub(super) fn read_ring(&mut self) {
+        let Some(mut ring) = self.fast_ring.take() else {
+            return;
+        };
+        ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| {
+            if !self.send.has_room_to_read() {
+                self.flush();
+            }
+            self.send.read_room()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
+            self.take_packet(&VnetHeader::default(), packet.len());
+        });
+        self.fast_ring = Some(ring);
+    }
+
+    /// Routes, filters and forwards the packet that was just read.
+    fn take_packet(&mut self, header: &VnetHeader, length: usize) {
+        let packet = &mut self.send.read_room()[VNET_HEADER..VNET_HEADER + length];
+        let split = match header.kind {
+            Kind::Whole if length > MAX_DATAGRAM => Err(DropReason::MalformedIp),
+            Kind::Whole => Ok(None),
+            _ => Split::new(header, packet)
+                .and_then(|split| {
+                    (split.largest() <= MAX_DATAGRAM)
+                        .then_some(split)
+                        .ok_or(DropReason::MalformedIp)
+                })
+                .map(Some),
+        };
+        let split = match split {
+            Ok(split) => split,
+            Err(reason) => return self.shard.counters.count_drop(reason),
+        };
+        let packets = split.as_ref().map_or(1, Split::packets);
+        let routed = if self.forwards {
+            let table = &self.table;
+            downlink::route(table, packet).and_then(|(session, view)| {
+                if self.tapping.is_on() {
+                    let packet = &packet[..view.length];
+                    self.tapping
+                        .note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
+                }
+                downlink::pass_filters(table, session, &view, packet, packets).inspect_err(|reason| {
+                    let shared = &table.session(session).shared;
+                    shared.count_drops(self.shard.policy.shard, *reason, packets as u32);
+                })?;
+                Ok((session, view))
+            })
+        } else {
+            Err(DropReason::Isolated)
+        };
+        match (routed, split) {
+            (Ok((session, view)), None) => self.take_whole(header, session, view),
+            (Ok((session, view)), Some(split)) => self.take_large(&split, session, view),
+            (Err(reason), _) => {
+                self.shard.counters.count_drops(reason, packets as u64);
+                if reason == DropReason::NoRoute {
+                    self.tell_unreachable(length);
+                }
+            }
+        }
+    }
+
+    fn leaves_as_it_is(&self, session: u32, length: usize) -> bool {
+        let session = self.table.session(session);
+        downlink::is_plain(session, length)
+            && self.table.is_active(session)
+            && !downlink::lacks_ipsec(&self.table, session)
+    }
+
+    /// Returns whether the session's headers fit in front of a packet in the read buffer. An L2TPv3 cookie
+    /// can be too long.
+    fn fits_in_place(&self, session: u32) -> bool {
+        self.table.encapsulation(self.table.session(session)).lead(false) <= DATA_LEAD
+    }
+
+    fn take_whole(&mut self, header: &VnetHeader, session: u32, view: View) {
+        let octets = VNET_HEADER..VNET_HEADER + view.length;
+        if let Err(reason) = finish_checksum(header, &mut self.send.read_room()[octets.clone()]) {
+            return self.shard.counters.count_drop(reason);
+        }
+        if self.leaves_as_it_is(session, view.length)
+            && self.fits_in_place(session)
+            && self.passes(session, view.length, view.length)
+        {
+            let packet = &mut self.send.read_room()[octets];
+            downlink::clamp_mss(self.table.session(session), packet, &view);
+            self.depart(session, DATA_LEAD, view.length, view.dscp_bits);
+        } else {
+            self.send.move_to_slot(view.length);
+            self.deliver(session, view);
+        }
+    }
+
+    /// Forwards a GSO packet. It is checked only once, because all segments have the same session and, except
+    /// for the last, the same size.
+    fn take_large(&mut self, split: &Split, session: u32, view: View) {
+        let at = self.send.hold(view.length);
+        if self.leaves_as_it_is(session, split.largest())
+            && self.passes(session, split.octets(), split.largest())
+        {
+            self.depart_parts(split, session, &view, at);
+        } else {
+            self.deliver_parts(split, session, at);
+        }
+        self.send.release();
+    }
+
+    fn depart_parts(&mut self, split: &Split, session: u32, view: &View, at: usize) {
+        let entry = self.table.session(session);
+        let tunnel = self.table.tunnel_of(entry);
+        let destination = self.destination_of(tunnel, view.dscp_bits);
+        let destination = match destination {
+            Ok(destination) => destination,
+            Err(reason) => return self.shard.counters.count_drops(reason, split.packets() as u64),
+        };
+        let mut buffer = [0; HEADROOM];
+        let lead = downlink::lead(&self.table, entry, view.source.is_ipv4(), &mut buffer);
+        for number in 0..split.packets() {
+            if !self.send.has_room_for(split) {
+                self.flush();
+            }
+            let length = self.send.push_part(&destination, lead, split, number, at);
+            let shared = &self.table.session(session).shared;
+            shared.count_sent(self.shard.policy.shard, length);
+            self.shard.counters.count_downlink();
+        }
+    }
+
+    fn deliver_parts(&mut self, split: &Split, session: u32, at: usize) {
+        for number in 0..split.packets() {
+            self.free_slot();
+            let length = self.send.copy_part(split, number, at);
+            match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
+                Ok(view) => self.deliver(session, view),
+                Err(reason) => self.shard.counters.count_drop(reason),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::net::UdpSocket;
+    use std::os::fd::OwnedFd;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use etherparse::PacketBuilder;
+    use holdfast_dataplane::sequence::SendSequence;
+    use holdfast_dataplane::{SessionShared, TableUpdate};
+    use holdfast_protocol::SessionId;
+    use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
+
+    use super::*;
+    use crate::packet_loop::backlog::tests::worker;
+    use crate::samples::entries::{session, tunnel};
+    use crate::tun::{Offload, TunQueue};
+
+    /// Creates a worker with an open and a closed session. Packets written to the returned descriptor arrive
+    /// on its TUN queue.
+    pub(in crate::packet_loop) fn worker_with_offload() -> (Worker, OwnedFd) {
+        let (mut worker, _, _) = worker();
+        let (tun, core) = socketpair(
+            AddressFamily::Unix,
+            SockType::Datagram,
+            None,
+            SockFlag::SOCK_NONBLOCK,
+        )
+        .expect("a pair");
+        let offload = Offload {
+            header: true,
+            ..Offload::default()
+        };
+        worker.shard.tun = Some(TunQueue::new(tun, offload));
+        worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
+        for (id, last, open) in [(11, 1, true), (12, 2, false)] {
+            let mut entry = session(4, id, [10, 0, 0, last]);
+            entry.open = open;
+            worker.table.apply(TableUpdate::Session(entry));
+        }
+        worker.forwards = true;
+        (worker, core)
+    }
+
+    /// Builds a UDP GSO packet with seven segments for 10.0.0.`last`.
+    pub(in crate::packet_loop) fn large(last: u8) -> (VnetHeader, Vec<u8>) {
+        let mut packet = Vec::new();
+        PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, last], 64)
+            .udp(53, 53)
+            .write(&mut packet, &[7; 650])
+            .expect("a vector takes it");
+        let header = VnetHeader {
+            kind: Kind::Udp,
+            needs_checksum: true,
+            segment: 100,
+            checksum_start: 20,
+            checksum_offset: 6,
+            ..VnetHeader::default()
+        };
+        (header, packet)
+    }
+
+    #[test]
+    fn every_packet_of_a_large_one_is_counted_whatever_becomes_of_it() {
+        let (mut worker, core) = worker_with_offload();
+        let read = |worker: &mut Worker, header: VnetHeader, packet: &[u8]| {
+            let octets = [&header.encode(), packet].concat();
+            nix::unistd::write(&core, &octets).expect("there is room");
+            worker.read_tun();
+            worker.shard.counters.totals()
+        };
+        let (header, packet) = large(1);
+        assert_eq!(read(&mut worker, header, &packet).downlink, 7);
+        let sent = worker
+            .table
+            .session(worker.table.find_session(4, 11).expect("it exists"));
+        let sent = sent.shared.totals();
+        assert_eq!((sent.sent_packets, sent.sent_octets), (7, 7 * 28 + 650));
+
+        let without_route = read(&mut worker, header, &large(9).1);
+        assert_eq!(without_route.dropped(DropReason::NoRoute), 7);
+        let closed = read(&mut worker, header, &large(2).1);
+        assert_eq!(closed.dropped(DropReason::NotOpen), 7);
+        worker.forwards = false;
+        let isolated = read(&mut worker, header, &packet);
+        assert_eq!(isolated.dropped(DropReason::Isolated), 7);
+
+        // A malformed GSO packet is counted as one drop.
+        worker.forwards = true;
+        let no_size = VnetHeader { segment: 0, ..header };
+        read(&mut worker, no_size, &packet);
+        let outside = VnetHeader {
+            kind: Kind::Whole,
+            checksum_start: 5000,
+            ..header
+        };
+        read(&mut worker, outside, &packet);
+        let too_large = VnetHeader {
+            segment: 60_000,
+            ..header
+        };
+        let (_, mut jumbo) = large(1);
+        jumbo.resize(20_000, 0);
+        jumbo[2..4].copy_from_slice(&20_000u16.to_be_bytes());
+        read(&mut worker, too_large, &jumbo);
+        let mut unknown = header.encode();
+        unknown[1] = 3; // UDP fragmentation offload, which is never enabled
+        nix::unistd::write(&core, &[&unknown[..], &packet].concat()).expect("there is room");
+        worker.read_tun();
+        let totals = worker.shard.counters.totals();
+        assert_eq!(totals.dropped(DropReason::MalformedIp), 4);
+        assert_eq!(totals.downlink, 7);
+    }
+
+    #[test]
+    fn whoever_traces_a_subscriber_sees_his_packets_as_they_leave() {
+        let (mut worker, core) = worker_with_offload();
+        let tap = Arc::clone(&worker.shard.tap);
+        let mut copies = tap.copies().expect("once");
+        let tunnel = tunnel(4).tunnel;
+        let session = |id| (tunnel, SessionId::new(id).expect("not 0"));
+        let read = |worker: &mut Worker| {
+            for last in [1, 2] {
+                let (header, packet) = large(last);
+                let octets = [&header.encode(), &packet[..]].concat();
+                nix::unistd::write(&core, &octets).expect("there is room");
+            }
+            worker.read_tun();
+        };
+        read(&mut worker);
+        tap.choose(Some(vec![session(11)]));
+        read(&mut worker);
+        tap.choose(None);
+        read(&mut worker);
+        let told: Vec<_> = std::iter::from_fn(|| copies.try_recv().ok()).collect();
+        assert_eq!(told.len(), 7);
+        for copy in told {
+            assert_eq!((copy.session, copy.came), (session(11), false));
+            let packet = etherparse::PacketHeaders::from_ip_slice(&copy.packet).expect("it is whole");
+            let Some(etherparse::TransportHeader::Udp(udp)) = packet.transport else {
+                panic!("no UDP");
+            };
+            assert_eq!(usize::from(udp.length), copy.packet.len() - 20);
+        }
+    }
+
+    /// Each GSO burst has a single TOS. Grouping packets into bursts must not reorder sequenced packets.
+    #[test]
+    fn numbered_packets_of_different_tos_leave_in_their_order() {
+        let (mut worker, core) = worker_with_offload();
+        let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
+        lac.set_read_timeout(Some(Duration::from_secs(5)))
+            .expect("a timeout");
+        let mut tunnel = tunnel(4);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+        worker.table.apply(TableUpdate::Tunnel(tunnel));
+        let mut numbered = session(4, 13, [10, 0, 0, 3]);
+        numbered.sequencing = true;
+        numbered.shared = Arc::new(SessionShared::new(1, SendSequence::new(0, 4096)));
+        worker.table.apply(TableUpdate::Session(numbered));
+
+        let tos = [0, 0, 0xb8, 0, 0xb8, 0xb8, 0, 0];
+        for (number, tos) in tos.iter().enumerate() {
+            let (_, mut packet) = large(3);
+            packet[1] = *tos;
+            packet[28] = number as u8;
+            let octets = [&VnetHeader::default().encode()[..], &packet].concat();
+            nix::unistd::write(&core, &octets).expect("there is room");
+        }
+        worker.read_tun();
+        worker.flush();
+        let mut buffer = [0; 1500];
+        for number in 0..tos.len() as u8 {
+            let length = lac.recv(&mut buffer).expect("it comes");
+            assert_eq!((length, buffer[7], buffer[14 + 28]), (14 + 678, number, number));
+        }
+    }
+
+    /// Creates two shards with a sequenced session whose tunnel belongs to the first. Also returns the other
+    /// ends of their TUN queues and the LAC's socket.
+    fn two_shards() -> ([Worker; 2], [OwnedFd; 2], UdpSocket) {
+        let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
+        lac.set_read_timeout(Some(Duration::from_secs(5)))
+            .expect("a timeout");
+        let shared = Arc::new(SessionShared::new(2, SendSequence::new(0, 4096)));
+        let ((first, first_core), (second, second_core)) = (worker_with_offload(), worker_with_offload());
+        let mut workers = [first, second];
+        let remotes: Vec<_> = workers
+            .iter()
+            .map(|worker| worker.shard.shards[0].clone())
+            .collect();
+        for (at, worker) in workers.iter_mut().enumerate() {
+            (worker.shard.policy.shard, worker.shard.policy.shards) = (at, 2);
+            worker.shard.shards = remotes.clone();
+            let mut tunnel = tunnel(4);
+            (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+            worker.table.apply(TableUpdate::Tunnel(tunnel));
+            let mut numbered = session(4, 13, [10, 0, 0, 3]);
+            (numbered.sequencing, numbered.shared) = (true, shared.clone());
+            worker.table.apply(TableUpdate::Session(numbered));
+        }
+        (workers, [first_core, second_core], lac)
+    }
+
+    /// The kernel spreads the flows of one session over all TUN queues.
+    #[test]
+    fn numbers_leave_in_their_order_whichever_shard_reads_the_packets() {
+        let ([mut first, mut second], cores, lac) = two_shards();
+        let octets = [&VnetHeader::default().encode()[..], &large(3).1].concat();
+        for (core, count) in cores.iter().zip([6, 2]) {
+            for _ in 0..count {
+                nix::unistd::write(core, &octets).expect("there is room");
+            }
+        }
+        // The first shard has not flushed its batch yet when the second shard reads its packets and flushes.
+        first.read_tun();
+        second.read_tun();
+        second.flush();
+        first.take_passed();
+        first.flush();
+        let mut buffer = [0; 1500];
+        for number in 0..8 {
+            lac.recv(&mut buffer).expect("it comes");
+            assert_eq!(buffer[7], number);
+        }
+        let (first, second) = (first.shard.counters.totals(), second.shard.counters.totals());
+        assert_eq!((first.passed_in, first.downlink), (2, 8));
+        assert_eq!((second.passed_on, second.downlink), (2, 0));
+    }
+
+    #[test]
+    fn a_round_ends_though_more_comes_in() {
+        let (mut worker, _core) = worker_with_offload();
+        let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
+        worker.shard.tun = Some(TunQueue::new(endless.into(), Offload::default()));
+        worker.read_tun();
+        let dropped = worker.shard.counters.totals().dropped(DropReason::MalformedIp);
+        assert_eq!(dropped, OCTETS_PER_ROUND.div_ceil(65_535) as u64);
+    }
+}

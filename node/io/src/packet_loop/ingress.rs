@@ -1,0 +1,384 @@
+//! Upstream input: receives datagrams from LACs, and dispatches them to the TUN queue, the control plane or another
+//! shard.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+
+use holdfast_dataplane::ecn::{self, ECN};
+use holdfast_dataplane::ipsec::{self, Via};
+use holdfast_dataplane::rate::{Direction, Priority};
+use holdfast_dataplane::uplink::{self, Uplink};
+use holdfast_dataplane::{DropReason, header};
+use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_telemetry::throttled;
+
+use super::Worker;
+use super::cross_shard::Origin;
+use crate::MAX_DATAGRAM;
+use crate::batch::{ReceiveBatch, Segments};
+use crate::inbound::{Inbound, is_terminate_request};
+use crate::tun::{LEAST_WRITES, Written};
+
+const LOG_TARGET: &str = "holdfast::io::shard::ingress";
+
+/// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
+/// dropped and counted as `unknown_session`.
+const EARLY_PER_SECOND: u32 = 500;
+
+impl Worker {
+    /// Handles one batch from a socket, and returns the number of its messages.
+    pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
+        if std::mem::take(&mut self.slept) {
+            receive.ask_for_one();
+        }
+        let count = match receive.receive(&self.shard.sockets[socket]) {
+            Ok(count) => count,
+            Err(error) => {
+                tracing::trace!(target: LOG_TARGET, %error, "cannot receive from the UDP socket");
+                return 0;
+            }
+        };
+        self.take_updates();
+        self.shard
+            .counters
+            .count_drops(DropReason::SocketFull, receive.lost());
+        if receive.lost() > 0 {
+            self.probing.note_overflow(self.now);
+        }
+        let listen = self.shard.sockets[socket].address;
+        let mut datagrams = 0;
+        for at in 0..count {
+            let Some(message) = receive.get(at) else {
+                self.shard.counters.count_received(1);
+                continue;
+            };
+            datagrams += message.segments.datagrams();
+            self.shard
+                .counters
+                .count_received(message.segments.datagrams() as u64);
+            if message.truncated {
+                self.shard
+                    .counters
+                    .count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
+                continue;
+            }
+            // Port 0 represents IP protocol 115, so a UDP datagram from port 0 is invalid.
+            if header::transport(&message.from) != header::transport(&listen) {
+                self.shard
+                    .counters
+                    .count_drops(DropReason::Spoof, message.segments.datagrams() as u64);
+                continue;
+            }
+            let (to, ipsec) = (message.to.unwrap_or(listen.ip()), self.table.ipsec());
+            let (from, via) = match ipsec.is_in_use() {
+                true => ipsec.arrival(message.from, to, message.mark, message.interface),
+                false => (message.from, Via::Plain),
+            };
+            let origin = Origin {
+                from,
+                via,
+                to: SocketAddr::new(to, listen.port()),
+                segment: message.segments.size(),
+                tos: message.tos,
+            };
+            self.handle_message(origin, message.segments, receive.octets());
+        }
+        self.write_coalesced(receive.octets());
+        self.finish_probe_replies(datagrams);
+        count
+    }
+
+    /// Classifies and dispatches each datagram of the GRO message in `octets`. Packets for the TUN device are
+    /// coalesced by flow until [`Self::write_coalesced`] is called.
+    pub(super) fn handle_message(&mut self, origin: Origin, datagrams: Segments, octets: &mut [u8]) {
+        for place in datagrams {
+            let start = place.start;
+            let Some(packet) = self.sort(origin, &mut octets[place]) else {
+                continue;
+            };
+            self.coalesce(octets, start + packet.start..start + packet.end);
+        }
+        self.hand_over(origin);
+    }
+
+    /// Queues a packet in `octets` for the TUN, until [`Self::write_coalesced`].
+    pub(super) fn coalesce(&mut self, octets: &mut [u8], packet: Range<usize>) {
+        if self.coalescer.is_full() {
+            self.write_coalesced(octets);
+        }
+        self.coalescer.add(octets, packet);
+    }
+
+    #[cfg(test)]
+    pub(super) fn handle_datagram(&mut self, octets: &mut [u8], from: SocketAddr, to: SocketAddr) {
+        let segment = octets.len().max(1);
+        let origin = Origin {
+            from,
+            to,
+            segment,
+            tos: 0,
+            via: Via::Plain,
+        };
+        self.handle_message(origin, Segments::new(0..octets.len(), segment), octets);
+        self.write_coalesced(octets);
+    }
+
+    /// Writes the coalesced packets, whose data is in `octets`, to the TUN device.
+    pub(super) fn write_coalesced(&mut self, octets: &mut [u8]) {
+        if self.coalescer.waiting() >= LEAST_WRITES && self.ring.is_some() {
+            self.write_together(octets);
+        }
+        while let Some(large) = self.coalescer.take(octets) {
+            let tun = self.shard.tun.as_ref();
+            let taken = tun.is_some_and(|tun| tun.write_joined(&large, octets).is_ok());
+            let packets = large.packets as u64;
+            let refused = if taken { 0 } else { packets };
+            self.shard.counters.count_to_tun(packets - refused, refused);
+        }
+    }
+
+    /// Writes the coalesced packets through io_uring, which takes many packets per system call.
+    fn write_together(&mut self, octets: &mut [u8]) {
+        let (Some(ring), Some(tun)) = (&mut self.ring, &self.shard.tun) else {
+            return;
+        };
+        let mut written = Written::default();
+        while let Some(large) = self.coalescer.take(octets) {
+            if ring.is_full(&large) {
+                written += ring.write(tun, octets);
+            }
+            ring.add(&large);
+        }
+        written += ring.write(tun, octets);
+        self.shard.counters.count_to_tun(written.taken, written.refused);
+        if ring.is_broken() {
+            self.ring = None;
+            self.shard.counters.count_fallbacks(1);
+            tracing::info!(
+                target: LOG_TARGET,
+                shard = self.shard.policy.shard,
+                "the kernel does not support io_uring writes to the TUN device (added in Linux 6.4): \
+                 upstream packets of different flows need one system call each"
+            );
+        }
+    }
+
+    /// Classifies and dispatches one datagram. If it contains an IP packet for the TUN device, returns the
+    /// packet's range for the caller to write.
+    fn sort(&mut self, origin: Origin, octets: &mut [u8]) -> Option<Range<usize>> {
+        if octets.len() > MAX_DATAGRAM {
+            self.shard.counters.count_drop(DropReason::Truncated);
+            return None;
+        }
+        let Origin {
+            from, to, tos, via, ..
+        } = origin;
+        let (policy, now_ms) = (&self.shard.policy, self.now.as_millis() as u64);
+        let has_static = self.table.circuits().has_static();
+        let judged = match has_static
+            .then(|| uplink::classify_static(&mut self.table, policy, (from, to.ip()), octets, now_ms))
+        {
+            Some(Some(judged)) => judged,
+            _ if self.table.ipsec().is_in_use()
+                && !ipsec::admits(&self.table, (from, via), to.ip(), octets) =>
+            {
+                self.drop_clear_text(from);
+                return None;
+            }
+            _ => uplink::classify(&mut self.table, policy, from, octets, now_ms),
+        };
+        if self.clearing.is_some_and(|keep| !keep.covers(&judged, octets)) {
+            self.shard.counters.count_drop(DropReason::Backlog);
+            return None;
+        }
+        match judged {
+            Uplink::Control { tunnel, end } => {
+                let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
+                if self.tell(Inbound::Control {
+                    from,
+                    to,
+                    tunnel,
+                    datagram,
+                }) {
+                    self.shard.counters.count_control();
+                }
+            }
+            Uplink::Foreign { shard } => self.keep_for(shard, origin, octets),
+            judged => return self.dispatch(judged, tos, octets),
+        }
+        None
+    }
+
+    /// Dispatches a classified data message of this shard. Returns the range of an IP packet for the TUN
+    /// device, if there is one. `tos` is the outer header's TOS.
+    #[inline]
+    pub(super) fn dispatch(&mut self, judged: Uplink, tos: u8, octets: &mut [u8]) -> Option<Range<usize>> {
+        if let Uplink::Packet { session, .. } | Uplink::Echo { session, .. } = judged
+            && self.table.session(session).encrypted
+        {
+            self.request_checkpoint(session);
+        }
+        if self.tapping.is_on() {
+            self.tapping.note_uplink(self.now, &self.table, &judged, octets);
+        }
+        match judged {
+            Uplink::Packet { session, .. }
+            | Uplink::Echo { session, .. }
+            | Uplink::LcpEcho { session, .. }
+            | Uplink::Anchored { session, .. }
+            | Uplink::Ethernet { session, .. }
+                if !self.forwards =>
+            {
+                self.count_drops_of(session, DropReason::Isolated, 1);
+            }
+            Uplink::Packet { session, .. }
+            | Uplink::Onward { session, .. }
+            | Uplink::Ethernet { session, .. }
+                if tos & ECN != 0 && !propagate_ecn(&judged, tos, octets) =>
+            {
+                self.count_drops_of(session, DropReason::Congestion, 1);
+            }
+            Uplink::Packet { session, packet } => {
+                let bytes = &octets[packet.clone()];
+                if self.lets_leave(session, bytes) && self.shape_upstream(session, bytes) {
+                    let shared = &self.table.session(session).shared;
+                    shared.count_received(self.shard.policy.shard, bytes.len());
+                    return Some(packet);
+                }
+            }
+            Uplink::Anchored { session, frame } => self.pass_upstream(session, &octets[frame], tos),
+            Uplink::Ethernet { session, frame } => self.take_frame(session, &octets[frame]),
+            Uplink::Ppp {
+                tunnel,
+                session,
+                frame,
+            } => {
+                if !self.take_probe_reply((tunnel, session), &octets[frame.clone()]) {
+                    return None;
+                }
+                let frame = octets[frame].to_vec();
+                if self.tell(Inbound::Ppp {
+                    tunnel,
+                    session,
+                    frame,
+                }) {
+                    self.shard.counters.count_ppp();
+                }
+            }
+            Uplink::Early {
+                tunnel,
+                session,
+                frame,
+            } => self.tell_early(tunnel, session, &octets[frame]),
+            Uplink::Echo { session, packet } => {
+                if self.admits(session, Direction::Up, packet.len(), Some(Priority::Small)) {
+                    self.answer_echo(session, &octets[packet]);
+                } else {
+                    self.count_drops_of(session, DropReason::RateUp, 1);
+                }
+            }
+            Uplink::ForeignSource { session, packet } => {
+                self.shard.counters.count_drop(DropReason::SourceAddress);
+                if self.forwards {
+                    self.tell_foreign_source(session, &octets[packet]);
+                }
+            }
+            Uplink::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
+            Uplink::Onward { session, to, frame } => {
+                self.tell_hang_up(session, &octets[frame.clone()]);
+                self.pass_onward(session, to, &octets[frame], tos & !ECN);
+            }
+            Uplink::Control { .. } | Uplink::Foreign { .. } => unreachable!("the caller handles these"),
+            Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
+        }
+        None
+    }
+
+    #[cold]
+    fn drop_clear_text(&mut self, from: SocketAddr) {
+        self.shard.counters.count_drop(DropReason::ClearText);
+        // The log's own rate limit takes a lock, so a flood must not reach it.
+        if self.clear_text.take(self.now, 1) {
+            throttled!(
+                of Some(from.ip()) => warn,
+                target: LOG_TARGET,
+                %from,
+                "dropped an L2TP datagram that did not arrive through IPsec as the configuration demands; \
+                 check the LAC's IPsec settings, and compare strongSwan's with \"holdfast ipsec swanctl-config\""
+            );
+        }
+    }
+
+    /// Copies a switched session's LCP Terminate-Request to the control plane (see [`is_terminate_request`]).
+    /// If the copy is lost, only the exact terminate cause is missing.
+    fn tell_hang_up(&self, session: u32, frame: &[u8]) {
+        if is_terminate_request(frame) {
+            let entry = self.table.session(session);
+            self.tell(Inbound::Ppp {
+                tunnel: self.table.tunnel_of(entry).id,
+                session: entry.id,
+                frame: frame.to_vec(),
+            });
+        }
+    }
+
+    /// Sends a PPP frame of an unknown session to the control plane, because the tunnel's owner may already
+    /// have the session. A standalone node has all sessions, so it drops the frame.
+    fn tell_early(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
+        let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_PER_SECOND);
+        if !may_be_known {
+            return self.shard.counters.count_drop(DropReason::UnknownSession);
+        }
+        let frame = frame.to_vec();
+        if self.tell(Inbound::Ppp {
+            tunnel,
+            session,
+            frame,
+        }) {
+            self.shard.counters.count_ppp();
+        }
+    }
+
+    /// Sends a message to this shard's control thread. Returns false if the channel is too full.
+    pub(super) fn tell(&self, message: Inbound) -> bool {
+        let control = &self.shard.inbound[self.shard.policy.shard];
+        let (room, all) = (control.capacity(), control.max_capacity());
+        let is_setup = matches!(message, Inbound::Control { tunnel: 0, .. });
+        if is_setup && room <= all / 2 {
+            self.shard.counters.count_drop(DropReason::SetupFull);
+            return false;
+        }
+        // Reserve a quarter of the channel, so that one subscriber's flood of PPP frames cannot block L2TP
+        // control messages.
+        let is_ppp = matches!(message, Inbound::Ppp { .. });
+        let told = (!is_ppp || room > all / 4) && control.try_send(message).is_ok();
+        if !told {
+            self.shard.counters.count_drop(DropReason::InboundFull);
+        }
+        told
+    }
+
+    /// Writes one packet to the TUN device. Returns false if there is no device or the kernel's queue is
+    /// full.
+    pub(super) fn write_tun(&self, packet: &[u8]) -> bool {
+        self.shard
+            .tun
+            .as_ref()
+            .is_some_and(|tun| tun.write(packet).is_ok())
+    }
+}
+
+/// Propagates the ECN field of the outer header to the inner packet. Returns false if the packet must be
+/// dropped.
+fn propagate_ecn(judged: &Uplink, tos: u8, datagram: &mut [u8]) -> bool {
+    let is_marked = tos & ECN == ecn::CE;
+    match judged {
+        Uplink::Packet { packet, .. } => ecn::carry(&mut datagram[packet.clone()], tos),
+        Uplink::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
+        Uplink::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,285 @@
+//! Sends the LCP echo probes that measure each line's loss and latency, and times their replies. See
+//! [`holdfast_dataplane::probe`].
+
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_dataplane::downlink::HEADROOM;
+use holdfast_dataplane::probe::{self, FRAME_BYTES, Reply, Schedule, Verdict};
+use holdfast_dataplane::{DropReason, TableUpdate};
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+use super::Worker;
+use super::anchored_sessions::PROBE_REPLY;
+use crate::batch::BATCH;
+use crate::clock;
+
+/// Maximum lines to check for a due probe per loop iteration.
+const VISITS_PER_ROUND: usize = BATCH;
+/// Best effort, so that a probe waits in the same queues as the subscriber's packets.
+const PROBE_TOS: u8 = 0;
+
+/// Probe state for the subscriber lines of this thread.
+pub(super) struct Probing {
+    pub(super) schedule: Schedule,
+    /// Replies in the batch that is being handled.
+    replies: u32,
+    /// The end of the last batch whose replies were charged to the CPU budget.
+    charged_until: Duration,
+    /// Until this time, a missing reply may have been dropped by this thread's own socket.
+    doubt_until: Duration,
+    /// Until this time, a missing reply may have been lost in inter-node forwarding.
+    passage_doubt_until: Duration,
+    /// When a line was last visited rather than skipped.
+    active_at: Duration,
+    /// When [`Worker::rest_if_idle`] last checked the tunnels.
+    checked_at: Duration,
+}
+
+/// A probe that must be sent now.
+#[derive(Clone, Copy)]
+struct Due {
+    ids: SessionIds,
+    /// Index of the session in the forwarding table.
+    index: u32,
+    /// The LCP Identifier.
+    id: u8,
+    node: u32,
+}
+
+impl Probing {
+    pub(super) fn new(now: Duration) -> Self {
+        Self {
+            schedule: Schedule::new(now),
+            replies: 0,
+            charged_until: now,
+            doubt_until: Duration::ZERO,
+            passage_doubt_until: Duration::ZERO,
+            active_at: now,
+            checked_at: now,
+        }
+    }
+
+    /// Records the loss of a datagram from another member. This affects sequenced sessions, whose probe
+    /// replies regularly use inter-node forwarding.
+    pub(super) fn note_passage_gap(&mut self, now: Duration) {
+        self.passage_doubt_until = now + Duration::from_secs(1);
+    }
+
+    /// Records a socket overflow, which must not be counted as line loss. One second is enough to visit every
+    /// line.
+    pub(super) fn note_overflow(&mut self, now: Duration) {
+        self.doubt_until = now + Duration::from_secs(1);
+    }
+}
+
+impl Worker {
+    /// Applies a table update to the probe schedule, which holds each open session of this shard that has
+    /// probing enabled.
+    pub(super) fn follow_lines(&mut self, update: &TableUpdate) {
+        let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
+        match update {
+            TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
+            TableUpdate::Session(entry) => {
+                let ids = (entry.tunnel, entry.session);
+                match entry.open && entry.is_probed && self.table.circuits().get(ids).is_none() {
+                    true => schedule.add(ids),
+                    false => schedule.remove(ids),
+                }
+            }
+            TableUpdate::RemoveSession(tunnel, session) => schedule.remove((*tunnel, *session)),
+            TableUpdate::RemoveTunnel(tunnel) => {
+                let sessions = self.table.sessions_of(tunnel.get());
+                sessions.for_each(|session| schedule.remove((*tunnel, session.id)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends the probes that are due.
+    pub(super) fn send_probes(&mut self) {
+        if !self.probing.schedule.is_due(self.now) {
+            return;
+        }
+        self.rest_if_idle();
+        let (began, mut has_sent) = (clock::since_boot(), false);
+        for due in self.visit_lines(began).into_iter().flatten() {
+            if self.send_probe(due).is_some() {
+                has_sent = true;
+            } else if let Some(line) = self.probing.schedule.get_mut(due.ids) {
+                line.forget_probes();
+            }
+        }
+        if has_sent {
+            self.flush();
+            self.shard.counters.count_probing(clock::since_boot() - began);
+        }
+    }
+
+    /// While probing is off or paused, checks each tunnel once a second instead of visiting each line.
+    fn rest_if_idle(&mut self) {
+        let (probing, second) = (&mut self.probing, Duration::from_secs(1));
+        if self.now >= probing.active_at + 2 * second && self.now >= probing.checked_at + second {
+            probing.checked_at = self.now;
+            if self
+                .table
+                .tunnels()
+                .all(|tunnel| tunnel.shared.plan().interval_s == 0)
+            {
+                probing.schedule.skip_second(self.now);
+            }
+        }
+    }
+
+    /// Visits the lines of one round, and returns the probes that they need.
+    fn visit_lines(&mut self, began: Duration) -> [Option<Due>; VISITS_PER_ROUND] {
+        let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
+        let lines = self
+            .probing
+            .schedule
+            .next_due::<VISITS_PER_ROUND>(self.now)
+            .map(|it| {
+                let (ids, line) = it?;
+                if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
+                    return None;
+                }
+                Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
+            });
+        // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
+        // this loop, but would be serialized between atomic updates.
+        for (_, _, index) in lines.iter().flatten() {
+            table.session(*index).shared.fetch_for_probe();
+            self.probing.active_at = self.now;
+        }
+        lines.map(|it| {
+            let (ids, line, index) = it?;
+            let session = table.session(index);
+            let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
+            if has_doubt {
+                line.forget_probes();
+            }
+            let is_excused = !table.tunnel_of(session).shared.counts_loss(self.now)
+                || (session.sequencing && self.now < self.probing.passage_doubt_until);
+            if is_excused {
+                line.excuse_probes();
+            }
+            let is_ours = if session.sequencing {
+                shared.sequence.is_here()
+            } else {
+                plan.is_prober
+            };
+            let is_due =
+                line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
+            let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
+            if is_excused {
+                line.excuse_probes();
+            }
+            Some(Due { ids, index, id, node })
+        })
+    }
+
+    /// Sends one probe. Returns `None` if this node cannot reach the line, which is a gap in the measurement
+    /// and not a loss.
+    fn send_probe(&mut self, Due { ids, index, id, node }: Due) -> Option<()> {
+        let session = self.table.session(index);
+        let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
+        let destination = self
+            .destination_of(self.table.tunnel_of(session), PROBE_TOS)
+            .ok()?;
+        let mut ns = None;
+        if session.sequencing {
+            let drawn = session.shared.sequence.draw();
+            self.ask_for_numbers(ids.0, ids.1, &session.shared, drawn.ask);
+            ns = Some(drawn.ns?);
+        }
+        let frame = probe::request(id, session.magics.local, node);
+        let slot = self.free_slot();
+        slot[HEADROOM..][..FRAME_BYTES].copy_from_slice(&frame);
+        let start = encapsulation.write(slot, HEADROOM, ns);
+        self.send
+            .push(&destination, start..HEADROOM + FRAME_BYTES, ns.is_some());
+        self.shard.counters.count_probe();
+        Some(())
+    }
+
+    /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
+    pub(super) fn take_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
+        let Some(reply) = Reply::parse(frame) else {
+            return true;
+        };
+        let index = self.table.find_session_again(ids.0.get(), ids.1.get());
+        let (Some(index), Some(line)) = (index, self.probing.schedule.get_mut(ids)) else {
+            return true;
+        };
+        let session = self.table.session(index);
+        let plan = self.table.tunnel_of(session).shared.plan();
+        // A reply may carry any data (RFC 1661 §5.8), so accept the sender field only if it is the ID of a
+        // member.
+        let is_member = |node: u32| {
+            self.members
+                .as_ref()
+                .is_some_and(|it| it.sender.round_trip(NodeId::new(node.into())).is_some())
+        };
+        let sender = reply.sender.filter(|node| *node == plan.node || is_member(*node));
+        let reply = Reply { sender, ..reply };
+        let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
+        let is_keepalive = line.take_keepalive();
+        // Charge only measured and forwarded replies to the CPU budget. A subscriber can send any number of
+        // other replies, which must not slow down the probing of all lines.
+        self.probing.replies += u32::from(matches!(verdict, Verdict::Measured | Verdict::Pass(_)));
+        let is_for_actor = match verdict {
+            Verdict::Measured => false,
+            Verdict::Keepalive => true,
+            Verdict::Pass(node) => !self.pass_probe_reply(NodeId::new(node.into()), ids, reply.id),
+            Verdict::Stray => {
+                self.shard.counters.count_drop(DropReason::StrayProbeReply);
+                false
+            }
+        };
+        is_keepalive || is_for_actor
+    }
+
+    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget.
+    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
+        if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
+            let end = clock::since_boot();
+            let time =
+                end.saturating_sub(std::mem::replace(&mut self.probing.charged_until, end).max(self.now));
+            self.shard
+                .counters
+                .count_probing(time * replies / replies.max(datagrams as u32));
+        }
+    }
+
+    /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The
+    /// record holds the kind, the Identifier, the local IDs, and the forwarding delay in microseconds.
+    fn pass_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
+        let Some(members) = &mut self.members else {
+            return false;
+        };
+        let Some(round_trip) = members.sender.round_trip(node) else {
+            return false;
+        };
+        let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
+        let [e, f, g, h] = ((round_trip / 2).as_micros() as u32).to_be_bytes();
+        let record = [PROBE_REPLY << 4, id, a, b, c, d, e, f, g, h];
+        if members.sender.send_to(self.now, node, tunnel, &record).is_err() {
+            self.shard.counters.count_drop(DropReason::PassFull);
+        }
+        true
+    }
+
+    /// Handles a record that another node sent with [`Self::pass_probe_reply`].
+    pub(super) fn take_passed_probe_reply(&mut self, record: &[u8]) -> Result<(), DropReason> {
+        let &[_, id, a, b, c, d, e, f, g, h] = record.first_chunk().ok_or(DropReason::Runt)?;
+        let (tunnel, session) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let index = self.table.find_session_again(tunnel, session);
+        let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
+        let line = ids.and_then(|ids| self.probing.schedule.get_mut(ids));
+        let (index, line) = index.zip(line).ok_or(DropReason::UnknownSession)?;
+        let detour = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
+        let arrived = clock::since_boot().saturating_sub(detour);
+        let is_measured = line.measure(arrived, id, &self.table.session(index).shared.meter);
+        is_measured.then_some(()).ok_or(DropReason::StrayProbeReply)
+    }
+}

@@ -1,0 +1,367 @@
+//! Traffic shaping: queues packets in both directions until the session's rate limit lets them leave
+//! ([`holdfast_dataplane::rate`]).
+
+use std::time::Duration;
+
+use holdfast_dataplane::downlink::HEADROOM;
+use holdfast_dataplane::ip::View;
+use holdfast_dataplane::rate::{Direction, Offered, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
+use holdfast_dataplane::{DropReason, SessionEntry};
+
+use super::Worker;
+use super::mppe_encryption::KeyWait;
+use crate::process::stall::LONGEST_WAIT;
+
+/// The resolution of poll(2).
+const MILLISECOND: Duration = Duration::from_millis(1);
+/// Upstream packets are written to the TUN in batches of this size.
+const RELEASED_BYTES: usize = 64 * 1024;
+
+/// The queues of a packet thread.
+#[derive(Debug, Default)]
+pub(super) struct Shapers {
+    pub(super) down: Shaper,
+    up: Shaper,
+    /// Upstream packets that have left their queue.
+    released: Vec<u8>,
+}
+
+impl Shapers {
+    /// Reserves the memory that this session may need.
+    pub(super) fn prepare(&mut self, entry: &SessionEntry) {
+        // Prepare both directions, because another shard can set the session's second limit before this shard
+        // receives the update.
+        let is_limited = !entry.limits.is_unlimited();
+        if is_limited || entry.mppe.is_some() {
+            self.down.prepare();
+        }
+        if is_limited {
+            self.up.prepare();
+            self.released.resize(RELEASED_BYTES, 0);
+        }
+    }
+
+    /// How long the thread may sleep.
+    pub(super) fn wait(&self, now: Duration) -> Duration {
+        let due = self.down.next_due().into_iter().chain(self.up.next_due()).min();
+        due.map_or(LONGEST_WAIT, |due| {
+            let wait = due.saturating_sub(now);
+            // Round up, because poll(2) would otherwise return immediately during the last millisecond.
+            let round = if wait.is_zero() { wait } else { wait + MILLISECOND };
+            round.min(LONGEST_WAIT)
+        })
+    }
+}
+
+impl Worker {
+    /// Returns whether the downstream packet in the free slot may be sent now. Otherwise the packet is
+    /// queued, or dropped and counted.
+    pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
+        let session = self.table.session(index);
+        if session.encrypted && session.open && self.hold_for_key(index, view) {
+            return false;
+        }
+        let session = self.table.session(index);
+        let Some(rate) = session.rate(Direction::Down).filter(|_| session.open) else {
+            return true;
+        };
+        let ids = self.queue_ids(index);
+        let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
+        let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
+        self.count_offered(index, offered, DropReason::RateDown)
+    }
+
+    /// Returns whether an upstream packet may be forwarded now. Otherwise the packet is queued, or dropped
+    /// and counted.
+    pub(super) fn shape_upstream(&mut self, index: u32, packet: &[u8]) -> bool {
+        let Some(rate) = self.table.session(index).rate(Direction::Up) else {
+            return true;
+        };
+        let view = View::parse(packet).expect("the packet has been classified");
+        let ids = self.queue_ids(index);
+        let offered = self.shapers.up.offer(ids, packet, &view, self.now, rate);
+        self.count_offered(index, offered, DropReason::RateUp)
+    }
+
+    /// Polices a packet that cannot be queued: a ping to the LNS itself, or a switched frame. Returns whether
+    /// the packet may pass.
+    pub(super) fn admits(
+        &self,
+        index: u32,
+        direction: Direction,
+        bytes: usize,
+        priority: Option<Priority>,
+    ) -> bool {
+        let session = self.table.session(index);
+        let Some((limit, bucket)) = session.rate(direction) else {
+            return true;
+        };
+        if !bucket.take(&limit, self.now, bytes) {
+            return priority.is_some_and(|priority| bucket.take_ahead(&limit, self.now, bytes, priority));
+        }
+        if bucket.is_low(&limit, self.now) {
+            session
+                .shared
+                .buckets
+                .count_held(self.shard.policy.shard, direction, bytes);
+        }
+        true
+    }
+
+    /// Returns whether the rate limit lets downstream packets of `bytes` in total be sent immediately. All
+    /// except the last have the size `largest`.
+    pub(super) fn passes(&self, index: u32, bytes: usize, largest: usize) -> bool {
+        let rate = self.table.session(index).rate(Direction::Down);
+        rate.is_none_or(|rate| {
+            self.shapers
+                .down
+                .passes(self.queue_ids(index), bytes, largest, self.now, rate)
+        })
+    }
+
+    /// Sends the queued packets that may leave now.
+    pub(super) fn send_shaped(&mut self) {
+        while let Some((number, ids)) = self.shapers.down.take_due(self.now) {
+            match self.session_of_queue(ids) {
+                Ok(index) => self.drain(number, index),
+                Err(reason) => self
+                    .shard
+                    .counters
+                    .count_drops(reason, self.shapers.down.discard(number).into()),
+            }
+        }
+        let (mut released, mut end) = (std::mem::take(&mut self.shapers.released), 0);
+        while let Some((number, ids)) = self.shapers.up.take_due(self.now) {
+            match self.session_of_queue(ids) {
+                Ok(index) => end = self.drain_upstream(number, index, &mut released, end),
+                Err(reason) => self
+                    .shard
+                    .counters
+                    .count_drops(reason, self.shapers.up.discard(number).into()),
+            }
+        }
+        if end > 0 {
+            self.write_coalesced(&mut released);
+        }
+        self.shapers.released = released;
+    }
+
+    fn queue_ids(&self, index: u32) -> SessionIds {
+        let session = self.table.session(index);
+        (self.table.tunnel_of(session).id.get(), session.id.get())
+    }
+
+    fn session_of_queue(&self, (tunnel, session): SessionIds) -> Result<u32, DropReason> {
+        let index = self
+            .table
+            .find_session(tunnel, session)
+            .ok_or(DropReason::NoRoute)?;
+        self.forwards.then_some(index).ok_or(DropReason::Isolated)
+    }
+
+    fn drain(&mut self, number: u32, index: u32) {
+        loop {
+            let is_encrypted = self.table.session(index).encrypted;
+            match is_encrypted.then(|| self.wait_for_key(index)) {
+                None | Some(KeyWait::Ready) => {}
+                Some(KeyWait::For(wait)) => return self.shapers.down.wait(number, self.now + wait),
+                Some(KeyWait::Expired) => {
+                    let packets = self.shapers.down.discard(number);
+                    return self.count_drops_of(index, DropReason::NoKey, packets);
+                }
+            }
+            self.free_slot();
+            let rate = self.table.session(index).rate(Direction::Down);
+            let reason = if rate.is_none() && is_encrypted {
+                DropReason::NoKey
+            } else {
+                DropReason::RateDown
+            };
+            let popped = self
+                .shapers
+                .down
+                .pop(number, self.now, rate, &mut self.send.slot()[HEADROOM..]);
+            let Some(length) = self.count_popped(index, popped, reason) else {
+                return;
+            };
+            let buckets = &self.table.session(index).shared.buckets;
+            buckets.count_held(self.shard.policy.shard, Direction::Down, length);
+            match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
+                Ok(view) => self.send_judged(index, view),
+                Err(reason) => self.shard.counters.count_drop(reason),
+            }
+        }
+    }
+
+    /// Appends the session's packets to `released`, which is used up to `end`, and returns the new end.
+    fn drain_upstream(&mut self, number: u32, index: u32, released: &mut [u8], mut end: usize) -> usize {
+        loop {
+            if end + SLOT_BYTES > released.len() {
+                self.write_coalesced(released);
+                end = 0;
+            }
+            let session = self.table.session(index);
+            let popped = self.shapers.up.pop(
+                number,
+                self.now,
+                session.rate(Direction::Up),
+                &mut released[end..],
+            );
+            let Some(length) = self.count_popped(index, popped, DropReason::RateUp) else {
+                return end;
+            };
+            session.shared.count_received(self.shard.policy.shard, length);
+            session
+                .shared
+                .buckets
+                .count_held(self.shard.policy.shard, Direction::Up, length);
+            self.coalesce(released, end..end + length);
+            end += length;
+        }
+    }
+
+    /// Counts the drops in the shaper's result. Returns whether the packet may be sent now.
+    fn count_offered(&self, index: u32, offered: Offered, reason: DropReason) -> bool {
+        match offered {
+            Offered::Send => {}
+            Offered::Waits { dropped } => self.count_drops_of(index, reason, dropped),
+            Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
+        }
+        offered == Offered::Send
+    }
+
+    fn count_popped(&self, index: u32, popped: Popped, reason: DropReason) -> Option<usize> {
+        self.count_drops_of(index, reason, popped.dropped);
+        if popped.is_marked {
+            self.shard.counters.count_ecn_mark();
+        }
+        popped.length
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use holdfast_dataplane::TableUpdate;
+    use holdfast_dataplane::rate::Limits;
+
+    use super::*;
+    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
+    use crate::samples::entries::{peer, session, tunnel};
+
+    /// Returns limits of 10 kbit/s in each direction, with a burst of 700 bytes.
+    fn slow() -> Limits {
+        Limits::new((10_000, 700), (10_000, 700))
+    }
+
+    /// Exhausts the priority allowance for small packets. Otherwise one of the sample packets would bypass
+    /// the queue.
+    fn use_up_priority(entry: &SessionEntry, now: Duration) {
+        let (bucket, limit) = (&entry.shared.buckets.down, entry.limits.down.expect("a limit"));
+        entry.shared.buckets.set(&entry.limits);
+        assert!(bucket.take_ahead(&limit, now, 50, Priority::Small));
+    }
+
+    #[test]
+    fn what_is_too_much_waits_and_leaves_later_whole_and_in_order() {
+        let (mut worker, core) = worker_with_offload();
+        let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
+        lac.set_nonblocking(true).expect("a flag");
+        let mut tunnel = tunnel(4);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+        worker.table.apply(TableUpdate::Tunnel(tunnel));
+        let mut entry = session(4, 11, [10, 0, 0, 1]);
+        entry.limits = slow();
+        worker.now = Duration::from_secs(100);
+        use_up_priority(&entry, worker.now);
+        worker.table.apply(TableUpdate::Session(entry));
+
+        let (header, packet) = large(1);
+        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+        worker.read_tun();
+        worker.send_shaped();
+        worker.flush();
+        let mut received = Vec::new();
+        let mut receive = || {
+            let mut buffer = [0; 1500];
+            while let Ok(length) = lac.recv(&mut buffer) {
+                received.push(length);
+            }
+            received.len()
+        };
+        assert_eq!(
+            receive(),
+            6,
+            "five packets of 128 bytes fit into the burst, and one goes beyond"
+        );
+        assert!(worker.shapers.wait(worker.now) > Duration::ZERO);
+        while let Some(due) = worker.shapers.down.next_due() {
+            assert!(due > worker.now);
+            worker.now = due;
+            worker.send_shaped();
+            worker.flush();
+        }
+        assert_eq!(receive(), 7);
+        assert!(received[..6].iter().all(|length| *length == received[0]) && received[6] < received[0]);
+        assert_eq!(worker.shapers.wait(worker.now), LONGEST_WAIT);
+        assert_eq!(worker.shard.counters.totals().downlink, 7);
+    }
+
+    #[test]
+    fn what_waits_goes_with_its_session() {
+        let (mut worker, core) = worker_with_offload();
+        let mut entry = session(4, 11, [10, 0, 0, 1]);
+        entry.limits = slow();
+        worker.now = Duration::from_secs(100);
+        use_up_priority(&entry, worker.now);
+        worker.table.apply(TableUpdate::Session(entry));
+        let (header, packet) = large(1);
+        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+        worker.read_tun();
+        worker.table.apply(TableUpdate::RemoveSession(
+            tunnel(4).tunnel,
+            session(4, 11, [10, 0, 0, 1]).session,
+        ));
+        worker.now += Duration::from_secs(10);
+        worker.send_shaped();
+        assert_eq!(worker.shard.counters.totals().dropped(DropReason::NoRoute), 1);
+        assert_eq!(worker.shapers.down.next_due(), None);
+    }
+
+    #[test]
+    fn an_upload_is_queued_and_counted_when_it_leaves_and_a_call_overtakes_it() {
+        let (mut worker, _core) = worker_with_offload();
+        let mut entry = session(4, 11, [10, 0, 0, 1]);
+        entry.limits = Limits::new((4_000_000, 0), (0, 0));
+        let shared = entry.shared.clone();
+        worker.shapers.prepare(&entry);
+        worker.table.apply(TableUpdate::Session(entry));
+        worker.now = Duration::from_secs(100);
+        let mut send = |port, bytes: usize, count| {
+            let mut datagram = vec![0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21];
+            etherparse::PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
+                .udp(port, 53)
+                .write(&mut datagram, &vec![0; bytes - 28])
+                .expect("a vector has room");
+            let to = worker.shard.sockets[0].address;
+            (0..count).for_each(|_| worker.handle_datagram(&mut datagram.clone(), peer(), to));
+            shared.totals().received_packets
+        };
+        assert_eq!(send(1, 1_000, 80), 6, "the burst of 10 ms");
+        assert_eq!(send(2, 280, 1), 7);
+        assert_eq!(
+            shared.totals().dropped(DropReason::RateUp),
+            9,
+            "the queue holds 64 KiB"
+        );
+
+        while let Some(due) = worker.shapers.up.next_due() {
+            worker.now = due;
+            worker.send_shaped();
+        }
+        let (totals, written) = (shared.totals(), worker.shard.counters.totals().uplink);
+        assert_eq!(totals.received_packets + totals.dropped(DropReason::RateUp), 81);
+        assert!(written == totals.received_packets && written > 66, "{written}");
+    }
+}

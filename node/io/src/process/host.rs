@@ -1,0 +1,64 @@
+//! The host and process settings that the daemon depends on: the umask, capabilities and IP forwarding.
+
+use caps::{CapSet, Capability};
+use nix::sys::stat::{Mode, umask};
+
+/// Sets the umask so that only this user can access new files, because the session table contains subscriber
+/// data.
+pub fn keep_files_private() {
+    umask(Mode::from_bits_truncate(0o077));
+}
+
+/// The capabilities that the node uses: the first for the TUN interface and routes, and all three for the
+/// fast path.
+const CAPABILITIES: [Capability; 3] = [
+    Capability::CAP_NET_ADMIN,
+    Capability::CAP_BPF,
+    Capability::CAP_PERFMON,
+];
+
+/// Makes the permitted capabilities effective. A container gives a non-root user none, but the binary in
+/// Holdfast's image has file capabilities. Must be called before any thread is started.
+pub fn take_up_capabilities() {
+    for capability in CAPABILITIES {
+        if caps::has_cap(None, CapSet::Permitted, capability).unwrap_or(false) {
+            // On failure, the node reports the missing capability when it needs it.
+            let _ = caps::raise(None, CapSet::Effective, capability);
+        }
+    }
+}
+
+/// Opens raw sockets with `CAP_NET_RAW`, if this thread may have it. Nothing else needs it, so it is not kept.
+pub(crate) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
+    let is_raised = !caps::has_cap(None, CapSet::Effective, Capability::CAP_NET_RAW).unwrap_or(true)
+        && caps::raise(None, CapSet::Effective, Capability::CAP_NET_RAW).is_ok();
+    let opened = open();
+    if is_raised {
+        // Giving up a capability is always allowed.
+        let _ = caps::drop(None, CapSet::Effective, Capability::CAP_NET_RAW);
+    }
+    opened
+}
+
+/// Returns the capabilities that the fast path needs and that are not effective.
+pub fn lacks_for_fast_path() -> Vec<&'static str> {
+    let named = [
+        (Capability::CAP_BPF, "CAP_BPF"),
+        (Capability::CAP_PERFMON, "CAP_PERFMON"),
+    ];
+    let lacks = |capability| !caps::has_cap(None, CapSet::Effective, capability).unwrap_or(true);
+    let missing = named.into_iter().filter(|(capability, _)| lacks(*capability));
+    missing.map(|(_, name)| name).collect()
+}
+
+/// Like [`forwards_ipv4`], for IPv6.
+pub fn forwards_ipv6() -> bool {
+    std::fs::read_to_string("/proc/sys/net/ipv6/conf/all/forwarding")
+        .map_or(true, |value| value.trim() != "0")
+}
+
+/// Returns whether IPv4 forwarding is enabled. Returns `true` if the setting cannot be read, to avoid a false
+/// warning.
+pub fn forwards_ipv4() -> bool {
+    std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").map_or(true, |value| value.trim() != "0")
+}

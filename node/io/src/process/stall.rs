@@ -1,0 +1,138 @@
+//! Detects that a thread has stalled, as opposed to waiting idle. The cause can be SIGSTOP, a suspended host, CPU
+//! starvation, or work that took too long.
+//!
+//! The cluster may declare a stalled node dead, so the packets in its queues may be for tunnels that it no longer owns.
+//! The thread reports when it starts to wait and, as often as it likes, that it is running. Any time between two
+//! reports beyond the requested wait is a stall. This module reads no clock.
+
+use std::time::Duration;
+
+/// A thread has stalled if it did not run for longer than this. The value equals the time for which an
+/// acknowledged leader heartbeat proves that the node is still the owner.
+pub(crate) const STALL: Duration = Duration::from_millis(200);
+
+/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL`] by this much
+/// without being detected. The sum stays below the failure timeout of 300 ms. Twenty idle wake-ups per second
+/// have no measurable cost.
+pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(50);
+
+/// Detects the stalls of one thread. All times are since boot ([`crate::clock::since_boot`]), so they include
+/// host suspension.
+#[derive(Debug)]
+pub(crate) struct StallDetector {
+    /// When the thread was last known to run.
+    ran: Duration,
+    /// The timeout of the current wait, which is not counted as a stall.
+    waits: Duration,
+}
+
+impl StallDetector {
+    /// Creates a detector for a thread that is running at `now`.
+    pub(crate) fn new(now: Duration) -> Self {
+        Self {
+            ran: now,
+            waits: Duration::ZERO,
+        }
+    }
+
+    /// Records that the thread starts to wait for at most `timeout`. Call [`Self::runs`] first, because this
+    /// method does not check the time before `now`.
+    pub(crate) fn waits(&mut self, now: Duration, timeout: Duration) {
+        self.ran = now;
+        self.waits = timeout;
+    }
+
+    /// Records that the thread is running at `now`. If it has stalled since the last report, returns the
+    /// minimum length of the stall.
+    pub(crate) fn runs(&mut self, now: Duration) -> Option<Duration> {
+        let away = now.saturating_sub(self.ran).saturating_sub(self.waits);
+        self.ran = now;
+        self.waits = Duration::ZERO;
+        (away > STALL).then_some(away)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    /// Creates a detector for a thread that last ran at 1000 ms.
+    fn detector() -> StallDetector {
+        StallDetector::new(ms(1000))
+    }
+
+    #[test]
+    fn an_idle_thread_has_not_stalled() {
+        let mut detector = detector();
+        for round in 0..100 {
+            let now = ms(1000) + LONGEST_WAIT * round;
+            assert_eq!(detector.runs(now), None);
+            detector.waits(now, LONGEST_WAIT);
+        }
+    }
+
+    #[test]
+    fn a_wait_that_overslept_is_a_stall_beyond_the_limit_alone() {
+        for (slept, expected) in [
+            (10, None),
+            (50, None),
+            (250, None),
+            (251, Some(ms(201))),
+            (1050, Some(ms(1000))),
+        ] {
+            let mut detector = detector();
+            detector.waits(ms(1000), ms(50));
+            assert_eq!(detector.runs(ms(1000 + slept)), expected, "slept {slept} ms");
+        }
+    }
+
+    #[test]
+    fn a_look_without_waiting_has_nothing_to_oversleep() {
+        let mut detector = detector();
+        detector.waits(ms(1000), Duration::ZERO);
+        assert_eq!(detector.runs(ms(1201)), Some(ms(201)));
+    }
+
+    #[test]
+    fn a_long_piece_of_work_is_a_stall_and_many_short_ones_are_not() {
+        let mut detector = detector();
+        detector.waits(ms(1000), ms(50));
+        assert_eq!(detector.runs(ms(1050)), None);
+        for now in [1150, 1250, 1350, 1550] {
+            assert_eq!(detector.runs(ms(now)), None, "at {now} ms");
+        }
+        assert_eq!(detector.runs(ms(1751)), Some(ms(201)));
+    }
+
+    /// The unused part of a timeout does not excuse slow work after the wakeup.
+    #[test]
+    fn a_wait_is_used_up_when_the_thread_runs_again() {
+        let mut detector = detector();
+        detector.waits(ms(1000), ms(50));
+        assert_eq!(detector.runs(ms(1000)), None);
+        assert_eq!(detector.runs(ms(1201)), Some(ms(201)));
+    }
+
+    #[test]
+    fn each_of_several_stalls_is_told_once() {
+        let mut detector = detector();
+        for start in [1000, 5000, 9000] {
+            detector.waits(ms(start), ms(50));
+            assert_eq!(detector.runs(ms(start + 650)), Some(ms(600)));
+            assert_eq!(detector.runs(ms(start + 650)), None, "told already");
+            assert_eq!(detector.runs(ms(start + 1250)), Some(ms(600)), "another one");
+            assert_eq!(detector.runs(ms(start + 1251)), None);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_stands_still_or_goes_back_is_no_stall() {
+        let mut detector = detector();
+        assert_eq!(detector.runs(ms(1000)), None);
+        assert_eq!(detector.runs(ms(900)), None);
+    }
+}

@@ -1,0 +1,180 @@
+//! The trunks of Ethernet pseudowires: one packet socket for each trunk and packet thread (packet(7)).
+//!
+//! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of one pseudowire
+//! reach the same thread, which keeps their order.
+
+mod batch;
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
+
+use super::socket::{enlarge_buffers, set_filter, set_option};
+use super::steering;
+pub(crate) use batch::{FRAMES, Reader, Writer};
+
+/// linux/if_packet.h, since Linux 4.20.
+const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
+const PACKET_VNET_HDR: libc::c_int = 15;
+
+/// Trunk state shared by the packet threads and the trunk monitor.
+#[derive(Debug)]
+pub struct Trunks {
+    usable: ArcSwap<Vec<Trunk>>,
+    /// End of the ownership lease, in milliseconds since boot.
+    lease_until_ms: AtomicU64,
+    /// How often a pseudowire has been detached. It is counted before the packet threads get the update.
+    detaches: AtomicU64,
+    /// Frames sent in IP fragments because they exceeded the path MTU to the peer.
+    pub fragmented: AtomicU64,
+    /// Frames whose source address was not learned, because of `max_addresses`.
+    pub unlearned: AtomicU64,
+    /// Frames sent to announce a host's MAC address to the switch.
+    pub announced: AtomicU64,
+}
+
+/// A trunk that this node can use.
+#[derive(Clone, Debug)]
+pub struct Trunk {
+    /// The name of the interface.
+    pub name: Arc<str>,
+    /// The trunk's packet sockets.
+    pub sockets: Arc<TrunkSockets>,
+    /// The VLANs that the host uses itself, sorted. Pseudowires cannot use them.
+    pub refused: Vec<Vlan>,
+}
+
+/// The sockets of one trunk, by shard. Closing them takes some milliseconds each, so no packet thread should hold the last reference.
+#[derive(Debug)]
+pub struct TrunkSockets {
+    /// The index of the interface.
+    pub interface: u32,
+    /// Whether the sockets receive all frames of the port rather than only VLAN-tagged frames.
+    pub is_whole: bool,
+    by_shard: Vec<Socket>,
+}
+
+impl Default for Trunks {
+    fn default() -> Self {
+        Self {
+            usable: ArcSwap::default(),
+            lease_until_ms: AtomicU64::new(u64::MAX),
+            detaches: AtomicU64::new(0),
+            fragmented: AtomicU64::new(0),
+            unlearned: AtomicU64::new(0),
+            announced: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Trunks {
+    /// Replaces the usable trunks. The packet threads apply the change in their next loop iteration.
+    pub(crate) fn set(&self, usable: Vec<Trunk>) {
+        self.usable.store(Arc::new(usable));
+    }
+
+    /// Sets the end of the ownership lease as time since boot. No frame is read or written after it. A thread
+    /// that sees the new value also sees all earlier table updates.
+    pub fn set_lease(&self, until: Duration) {
+        self.lease_until_ms
+            .store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Release);
+    }
+
+    pub(crate) fn lease(&self) -> Duration {
+        Duration::from_millis(self.lease_until_ms.load(Acquire))
+    }
+
+    pub(crate) fn note_detach(&self) {
+        self.detaches.fetch_add(1, Release);
+    }
+
+    pub(crate) fn detaches(&self) -> u64 {
+        self.detaches.load(Acquire)
+    }
+
+    /// Returns the current trunks if they differ from `known`.
+    pub(crate) fn changed(&self, known: &Arc<Vec<Trunk>>) -> Option<Arc<Vec<Trunk>>> {
+        let current = self.usable.load();
+        (!Arc::ptr_eq(&current, known)).then(|| Arc::clone(&current))
+    }
+}
+
+impl Trunk {
+    pub(crate) fn serves(&self, attachment: &Attachment) -> bool {
+        let is_free = |vlan| !self.sockets.is_whole && self.refused.binary_search(&vlan).is_err();
+        self.name == attachment.trunk && attachment.vlan.map_or(self.sockets.is_whole, is_free)
+    }
+
+    pub(crate) fn socket(&self, shard: usize) -> BorrowedFd<'_> {
+        self.sockets.by_shard[shard].as_fd()
+    }
+}
+
+impl TrunkSockets {
+    /// Opens the sockets, and puts the interface into promiscuous mode for as long as they exist.
+    ///
+    /// # Errors
+    /// EPERM without `CAP_NET_RAW`, and EAFNOSUPPORT if systemd does not allow `AF_PACKET`.
+    pub fn open(interface: u32, is_whole: bool, shards: usize) -> io::Result<Self> {
+        let shards = shards as u32;
+        let filter = |shard| match is_whole {
+            true if shard == interface % shards => steering::everything(),
+            true => steering::nothing(),
+            false => steering::by_vlan(shard, shards),
+        };
+        let by_shard = (0..shards).map(|shard| open(interface, filter(shard)));
+        Ok(Self {
+            interface,
+            is_whole,
+            by_shard: by_shard.collect::<io::Result<_>>()?,
+        })
+    }
+}
+
+fn open(interface: u32, filter: Vec<libc::sock_filter>) -> io::Result<Socket> {
+    // Without a protocol, the socket receives nothing until it is bound.
+    let socket = super::process::host::with_raw_sockets(|| {
+        Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)
+    })?;
+    set_filter(&socket, filter)?;
+    for option in [libc::PACKET_AUXDATA, PACKET_VNET_HDR, PACKET_IGNORE_OUTGOING] {
+        set_option(&socket, libc::SOL_PACKET, option, 1)?;
+    }
+    set_option(&socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
+    enlarge_buffers(&socket)?;
+    let promiscuous = libc::packet_mreq {
+        mr_ifindex: interface.cast_signed(),
+        mr_type: libc::PACKET_MR_PROMISC as u16,
+        mr_alen: 0,
+        mr_address: [0; 8],
+    };
+    set_option(
+        &socket,
+        libc::SOL_PACKET,
+        libc::PACKET_ADD_MEMBERSHIP,
+        promiscuous,
+    )?;
+    socket.bind(&link_address(interface))?;
+    Ok(socket)
+}
+
+/// Returns the address that binds a packet socket to all frames of an interface.
+pub fn link_address(interface: u32) -> SockAddr {
+    let mut storage = SockAddrStorage::zeroed();
+    // SAFETY: the storage is large enough for any socket address, a zeroed `sockaddr_ll` is valid, and the
+    // length matches the family.
+    unsafe {
+        let address = storage.view_as::<libc::sockaddr_ll>();
+        address.sll_family = libc::AF_PACKET as u16;
+        address.sll_protocol = (libc::ETH_P_ALL as u16).to_be();
+        address.sll_ifindex = interface.cast_signed();
+        SockAddr::new(storage, size_of::<libc::sockaddr_ll>() as libc::socklen_t)
+    }
+}

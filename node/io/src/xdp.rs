@@ -1,0 +1,643 @@
+//! The fast path: an XDP program forwards the packets of ordinary sessions between NICs inside the kernel,
+//! bypassing this process.
+//!
+//! Each forwarding table update goes to the BPF maps first and then to the packet threads, in the same call
+//! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. A
+//! thread renews the lease under which the XDP program forwards, and the lease expires some time after this
+//! process hangs or exits. Until then, the keeper holds the [`Hook`]s so that the program stays attached
+//! (`holdfast::keeper`).
+//!
+//! ```text
+//!   table updates --> planner --> BPF maps of sessions <-- maintenance: lease, counters
+//!   links, routes, neighbours, firewall --> NIC monitor --> which NICs, when to attach --> BPF maps of NICs
+//! ```
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use active_addresses::Callers;
+use backlog::Backlog;
+pub use bpf_link::Hook;
+pub use configured_addresses::Expected;
+pub use link_resets::Carriers;
+use link_resets::Resets;
+pub use map_cleanup::dispose_of;
+use neighbours::LastKnown;
+use nic_monitor::Follower;
+use ports::Ports;
+pub(crate) use rings::{RING_PACKETS, Ring};
+pub use status::Standing;
+use trunks::TrunkPorts;
+pub use trunks::UsableTrunk;
+
+use holdfast_dataplane::xdp::{Capacity, Change, Plan};
+use holdfast_dataplane::{SessionShared, TableUpdate};
+
+use super::clock;
+use super::packet_capture::Tap;
+use super::process::host;
+use program::Kernel;
+pub use program::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
+
+mod active_addresses;
+mod arp_probe;
+mod backlog;
+mod bpf_link;
+mod bypass_checks;
+mod configured_addresses;
+mod driver_features;
+mod host_network;
+mod link_resets;
+mod maintenance;
+mod map_cleanup;
+mod neighbours;
+mod nic_health;
+mod nic_monitor;
+mod nic_selection;
+mod ports;
+mod program;
+mod rings;
+mod status;
+#[cfg(test)]
+mod tests;
+mod trunks;
+
+const LOG_TARGET: &str = "holdfast::io::fast";
+
+/// How long the XDP program keeps forwarding after the last renewal, in addition to [`Succession::linger`].
+/// It allows for late renewals.
+const LEASE: Duration = Duration::from_secs(1);
+
+/// The interfaces and addresses that the fast path works with.
+#[derive(Clone, Copy, Debug)]
+pub struct FastPathConfig<'a> {
+    /// The interfaces to forward between. If empty, they are derived from the routes and tested before use.
+    pub interfaces: &'a [String],
+    /// The TUN device through which subscriber packets enter the kernel's routing on the slow path.
+    pub tun: &'a str,
+    /// Where the node listens for LACs.
+    pub listen: &'a [SocketAddr],
+    /// The configured addresses of LACs, routers and subscribers.
+    pub expected: &'a Expected,
+    /// For tests: treat every driver as one that resets the link when a program is attached.
+    pub simulates_resets: bool,
+    /// Whether the node runs without a cluster.
+    pub is_standalone: bool,
+    /// The size of the maps.
+    pub capacity: Capacity,
+}
+
+/// The size of the fast path for a configuration.
+pub fn capacity(config: &holdfast_config::Config) -> Capacity {
+    /// A reload can raise a low `max_sessions` up to its default without a restart.
+    const LEAST: usize = 200_000;
+    Capacity::new(
+        config
+            .session_entries()
+            .clamp(LEAST, holdfast_cluster::limits::SESSIONS_MAX) as u32,
+    )
+}
+
+impl FastPathConfig<'_> {
+    /// The interfaces on which the program may forward Ethernet pseudowires.
+    fn trunks(&self) -> &[String] {
+        let count = self.interfaces.len().min(trunks::TRUNKS_MAX);
+        &self.interfaces[..if self.is_standalone { count } else { 0 }]
+    }
+}
+
+/// Settings and inherited state for keeping the fast path running across a daemon restart.
+#[derive(Debug, Default)]
+pub struct Succession {
+    /// How long the XDP program may keep forwarding without this process.
+    pub linger: Duration,
+    /// The BPF links that attach the previous process's program to NICs.
+    pub hooks: Vec<Hook>,
+    /// Whether the previous program is still forwarding. If so, it stays in place until
+    /// [`FastPath::take_over`].
+    pub is_at_work: bool,
+    /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive the process with a lease that
+    /// the keeper cannot end and counters that it cannot save.
+    pub awaits_deposit: bool,
+}
+
+/// Handle of the fast path. Dropping it detaches the XDP program, unless another process holds the BPF links.
+pub struct FastPath {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    capacity: Capacity,
+    /// See [`FastPath::catch_up`].
+    has_caught_up: AtomicBool,
+    /// Makes the NIC monitor thread poll immediately. That thread ends when this sender is dropped.
+    wake: mpsc::SyncSender<()>,
+    /// Set while the last poll found no tunnel or no subscriber: the first one must not wait for the next poll.
+    awaits_lac: AtomicBool,
+    awaits_subscriber: AtomicBool,
+    /// See [`FastPath::may_reset_at_start`].
+    may_reset_at_start: bool,
+    /// The link states from before the first poll, which can already reset a link by replacing or detaching
+    /// an inherited program.
+    carriers_at_start: Mutex<Option<Carriers>>,
+    /// See [`FastPath::needs_hooks_held`].
+    needs_hooks_held: AtomicBool,
+    /// See [`FastPath::request_retry`].
+    is_retry_requested: AtomicBool,
+    /// See [`FastPath::explain_pending`].
+    pending_note: Mutex<String>,
+    /// See [`FastPath::note_trunks`].
+    usable_trunks: Mutex<Vec<UsableTrunk>>,
+    /// Table updates that arrive while the XDP program is being loaded.
+    backlog: Backlog<TableUpdate>,
+    /// Unset until the XDP program is loaded.
+    state: OnceLock<Mutex<State>>,
+    /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
+    follower: OnceLock<Option<Mutex<Follower>>>,
+    standing: Mutex<Standing>,
+    hooks: Mutex<Vec<Hook>>,
+    /// See [`Succession::is_at_work`].
+    holds_back: AtomicBool,
+    /// See [`Succession::awaits_deposit`].
+    awaits_deposit: AtomicBool,
+    /// See [`FastPath::suspend`].
+    is_suspended: AtomicBool,
+    /// See [`FastPath::note_ipsec_policies`]. `None` if the operator has listed the interfaces, and accepts the bypass.
+    bypasses_ipsec: Option<AtomicBool>,
+    forward_until_ms: Arc<AtomicU64>,
+    linger: Duration,
+    tap: Arc<Tap>,
+}
+
+struct State {
+    kernel: Kernel,
+    plan: Plan,
+    /// Slot pairs written since the last round of [`maintenance`].
+    written: Vec<(u32, maintenance::Watch)>,
+    /// Slot pairs that no map key points to any more.
+    retired: Vec<(u32, Arc<SessionShared>)>,
+    /// Rule lists that no filter set uses any more.
+    retired_lists: Vec<u32>,
+    /// Set when the kernel has rejected a map update. The fast path then stays off.
+    is_broken: bool,
+}
+
+impl std::fmt::Debug for FastPath {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FastPath")
+            .field("sessions", &self.sessions())
+            .finish_non_exhaustive()
+    }
+}
+
+impl FastPath {
+    /// Starts the fast path. It forwards until `forward_until_ms` (time since boot). Sessions that `tap`
+    /// traces use the slow path.
+    ///
+    /// Loading the XDP program takes a fraction of a second. If no interfaces are configured, it happens in
+    /// the background, so that a restarting node serves immediately.
+    ///
+    /// # Errors
+    /// The reason why the fast path is unavailable.
+    pub fn start(
+        config: FastPathConfig<'_>,
+        forward_until_ms: Arc<AtomicU64>,
+        tap: Arc<Tap>,
+        succession: Succession,
+    ) -> Result<Self, FastError> {
+        check_privileges()?;
+        let (wake, woken) = mpsc::sync_channel(1);
+        let may_reset_at_start =
+            !succession.is_at_work && link_resets::are_due_at_start(config, &succession.hooks);
+        let shared = Arc::new(Shared {
+            capacity: config.capacity,
+            has_caught_up: false.into(),
+            wake,
+            awaits_lac: false.into(),
+            awaits_subscriber: false.into(),
+            may_reset_at_start,
+            carriers_at_start: Mutex::new(may_reset_at_start.then(Carriers::note)),
+            needs_hooks_held: link_resets::on_detach(config, &succession.hooks).into(),
+            is_retry_requested: false.into(),
+            pending_note: Mutex::default(),
+            usable_trunks: Mutex::default(),
+            backlog: Backlog::new(),
+            state: OnceLock::new(),
+            follower: OnceLock::new(),
+            standing: Mutex::default(),
+            hooks: Mutex::new(succession.hooks),
+            holds_back: succession.is_at_work.into(),
+            awaits_deposit: succession.awaits_deposit.into(),
+            is_suspended: false.into(),
+            bypasses_ipsec: config.interfaces.is_empty().then(AtomicBool::default),
+            forward_until_ms,
+            linger: succession.linger,
+            tap,
+        });
+        let seen = Arc::downgrade(&shared);
+        if config.interfaces.is_empty() {
+            let (tun, listen) = (config.tun.to_owned(), config.listen.to_vec());
+            let (expected, simulates_resets) = (config.expected.clone(), config.simulates_resets);
+            spawn("fast-path-cards", move || {
+                let config = FastPathConfig {
+                    interfaces: &[],
+                    tun: &tun,
+                    listen: &listen,
+                    expected: &expected,
+                    simulates_resets,
+                    is_standalone: config.is_standalone,
+                    capacity: config.capacity,
+                };
+                find_cards(config, &seen, &woken);
+            })?;
+        } else {
+            shared.begin(config)?;
+            shared.look(Resets::Forbidden);
+            spawn("fast-path-cards", move || follow(&seen, &woken))?;
+        }
+        Ok(Self { shared })
+    }
+
+    /// Sends each packet thread its ring when the program is loaded. Does not block.
+    pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<Ring>>) {
+        let warn = |why: FastError| {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "fast path: downloads at their rate limit will use more CPU, because the kernel refused their ring buffers; \
+                 check the memory limit, and restart the node: {why}"
+            );
+        };
+        let shared = self.shared.clone();
+        let open = move || {
+            shared.follower.wait();
+            let maps = shared.state().and_then(|mut state| state.kernel.rings.take());
+            drop(shared);
+            match maps.map(|mut maps| maps.open(threads.len())) {
+                Some(Ok(rings)) => threads
+                    .iter()
+                    .zip(rings)
+                    .for_each(|(thread, ring)| _ = thread.send(ring)),
+                Some(Err(why)) => warn(why),
+                None => {}
+            }
+        };
+        spawn("fast-path-rings", open).unwrap_or_else(warn);
+    }
+
+    /// Applies a table update to the BPF maps. Must be called before the packet threads get the update.
+    pub(super) fn update(&self, update: TableUpdate) {
+        if let Some(update) = self.shared.backlog.keep(update) {
+            self.shared.update(update);
+        }
+    }
+
+    /// Whether a starting node must call [`Self::attach`] and wait for its links before it serves.
+    pub fn may_reset_at_start(&self) -> bool {
+        self.shared.may_reset_at_start
+    }
+
+    /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the program is loaded. Returns the links
+    /// to wait for, or `None` if the node's links were left alone.
+    pub fn attach(&self) -> Option<Carriers> {
+        let noted = lock(&self.shared.carriers_at_start).take();
+        let carriers = noted.unwrap_or_else(Carriers::note);
+        self.wait_until_loaded();
+        self.shared.look(Resets::Allowed);
+        let mut follower = lock(self.shared.follower.get()?.as_ref()?);
+        Some(follower.take_reset())
+            .filter(|names| !names.is_empty())
+            .map(|names| carriers.after_reset_of(names))
+    }
+
+    /// Makes the next poll of the NICs happen at once.
+    pub fn wake(&self) {
+        self.shared.wake();
+    }
+
+    /// Sets the trunks on which the slow path serves every pseudowire. The program uses no other trunk.
+    pub fn note_trunks(&self, usable: Vec<UsableTrunk>) {
+        *lock(&self.shared.usable_trunks) = usable;
+        self.wake();
+    }
+
+    /// Notes that an operator has reloaded the configuration. The task that schedules link resets then calls [`Self::retry`].
+    pub fn request_retry(&self) {
+        self.shared.is_retry_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::request_retry`] was called since the last call of this function.
+    pub fn take_retry_request(&self) -> bool {
+        self.shared.is_retry_requested.swap(false, Ordering::Relaxed)
+    }
+
+    /// Polls the NICs with a new configuration, without resetting any link. Blocks.
+    pub fn reconfigure(&self, expected: Expected) {
+        if let Some(follower) = self.shared.follower.wait() {
+            lock(follower).reconfigure(expected);
+            self.shared.look(Resets::Forbidden);
+        }
+    }
+
+    /// Like [`Self::reconfigure`], but also retries NICs that have rejected the XDP program.
+    pub fn retry(&self, expected: Expected) {
+        if let Some(follower) = self.shared.follower.wait() {
+            lock(follower).forget_refusals();
+        }
+        self.reconfigure(expected);
+    }
+
+    /// Returns whether closing the BPF links would reset the link of any NIC.
+    pub fn needs_hooks_held(&self) -> bool {
+        self.shared.needs_hooks_held.load(Ordering::Relaxed)
+    }
+
+    /// Sets the text that tells the operator what the [pending](Standing::pending) NICs wait for.
+    pub fn explain_pending(&self, note: String) {
+        *lock(&self.shared.pending_note) = note;
+    }
+
+    /// Blocks until the maps contain all updates so far, or loading has failed.
+    pub fn wait_until_loaded(&self) {
+        self.shared.follower.wait();
+    }
+
+    /// Replaces the previous process's XDP program with this one, which must be loaded. On return, no packet
+    /// is still in the old program.
+    pub fn take_over(&self) {
+        self.shared.holds_back.store(false, Ordering::Relaxed);
+        self.shared.look(Resets::Forbidden);
+        wait_for_packets();
+    }
+
+    /// Records that the [maps](Self::maps) have been offered to the keeper, which allows the lease to start.
+    pub fn note_deposited(&self) {
+        if self.shared.awaits_deposit.swap(false, Ordering::Relaxed) {
+            self.renew();
+        }
+    }
+
+    /// Suspends or resumes forwarding. While suspended, the XDP program has no lease, so it does not forward
+    /// after this process exits either.
+    pub fn suspend(&self, is_so: bool) {
+        self.shared.is_suspended.store(is_so, Ordering::Relaxed);
+        self.renew();
+    }
+
+    /// Ends the lease at once while the host has IPsec policies that the program would bypass. A poll finds them too, but
+    /// may be busy with a NIC's test.
+    pub(super) fn note_ipsec_policies(&self, are_bypassed: bool) {
+        let bypasses = self.shared.bypasses_ipsec.as_ref();
+        if bypasses.is_some_and(|flag| flag.swap(are_bypassed, Ordering::Relaxed) != are_bypassed) {
+            self.renew();
+            self.wake();
+        }
+    }
+
+    /// Renews the lease immediately. Call this after changing the forwarding deadline.
+    pub(super) fn renew(&self) {
+        self.shared.renew();
+    }
+
+    /// Returns the BPF links of all NICs. They may still run the previous process's program.
+    pub fn hooks(&self) -> Vec<Hook> {
+        lock(&self.shared.hooks).clone()
+    }
+
+    /// Returns the maps that other processes access, or `None` until the XDP program is loaded.
+    pub fn maps(&self) -> Option<Maps> {
+        self.shared.state().map(|state| state.kernel.maps.clone())
+    }
+
+    /// Returns the maps of the aggregate rate limits, or `None` until the XDP program is loaded.
+    pub fn aggregates(&self) -> Option<holdfast_dataplane::rate::FastAggregates> {
+        self.shared.state().map(|state| state.kernel.aggregates)
+    }
+
+    /// Which NICs the fast path uses, and why it does not use others.
+    pub fn standing(&self) -> Standing {
+        let standing = lock(&self.shared.standing).clone();
+        standing.explained(&lock(&self.shared.pending_note))
+    }
+
+    /// Returns the number of sessions on the fast path.
+    pub fn sessions(&self) -> usize {
+        self.shared.state().map_or(0, |state| state.plan.taken())
+    }
+
+    /// Returns the maximum number of sessions on the fast path.
+    pub fn capacity(&self) -> Capacity {
+        self.shared.capacity
+    }
+
+    /// Returns how often a session had to use the slow path because the maps were full.
+    pub fn overflows(&self) -> u64 {
+        self.shared.state().map_or(0, |state| state.plan.overflows())
+    }
+
+    /// Returns when the maps have all sessions and the NICs for them have been tested, whatever the result.
+    pub fn catch_up(&self) {
+        self.wait_until_loaded();
+        self.shared.look(Resets::Forbidden);
+        self.shared.has_caught_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::catch_up`] has returned.
+    pub fn has_caught_up(&self) -> bool {
+        self.shared.has_caught_up.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the fast path is off because the kernel rejected a map update.
+    pub fn is_broken(&self) -> bool {
+        self.shared.state().is_some_and(|state| state.is_broken)
+    }
+
+    /// Returns the XDP program's packet counters.
+    pub fn counted(&self) -> Counted {
+        let state = self.shared.state();
+        state.map_or_else(Counted::default, |state| state.kernel.counted())
+    }
+}
+
+impl Shared {
+    fn state(&self) -> Option<MutexGuard<'_, State>> {
+        self.state.get().map(lock)
+    }
+
+    /// Loads the XDP program and applies the queued table updates. No NIC is enabled for forwarding yet.
+    fn begin(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastError> {
+        let loaded = self.load(config);
+        self.backlog.release(|update| self.update(update));
+        let seen = Arc::downgrade(self);
+        let begun = loaded.and_then(|follower| {
+            spawn("fast-path", move || maintenance::run(&seen))?;
+            self.follower.get_or_init(|| Some(Mutex::new(follower)));
+            Ok(())
+        });
+        begun.inspect_err(|_| {
+            lock(&self.hooks).clear();
+            self.follower.get_or_init(|| None);
+        })
+    }
+
+    fn load(&self, config: FastPathConfig<'_>) -> Result<Follower, FastError> {
+        let mut kernel = Kernel::load(config)?;
+        let last_known = LastKnown::take(&mut kernel)?;
+        let trunks = TrunkPorts::take(&mut kernel, config.trunks())?;
+        let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
+        let follower = Follower::new(config, ports, trunks, last_known)?;
+        let state = State {
+            kernel,
+            plan: Plan::new(config.listen, config.capacity).with_trunks(config.trunks()),
+            written: Vec::new(),
+            retired: Vec::new(),
+            retired_lists: Vec::new(),
+            is_broken: false,
+        };
+        let is_first = self.state.set(Mutex::new(state)).is_ok();
+        debug_assert!(is_first, "it is loaded once");
+        Ok(follower)
+    }
+
+    fn update(&self, update: TableUpdate) {
+        let awaited = match &update {
+            TableUpdate::Tunnel(_) => Some(&self.awaits_lac),
+            TableUpdate::Session(entry) if entry.address.is_some() => Some(&self.awaits_subscriber),
+            _ => None,
+        };
+        if let Some(mut state) = self.state() {
+            let changes = state.plan.apply(update);
+            state.carry_out(changes);
+            if awaited.is_some_and(|awaited| awaited.swap(false, Ordering::Relaxed)) {
+                self.wake();
+            }
+        }
+    }
+
+    fn wake(&self) {
+        // If the channel is full, a poll is already due.
+        let _ = self.wake.try_send(());
+    }
+
+    /// Renews the XDP program's lease, but never beyond this node's own forwarding deadline.
+    fn renew(&self) {
+        // Read with the lock held, so that an older time never replaces a newer one.
+        let Some(mut state) = self.state() else { return };
+        let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
+        let rests = [&self.is_suspended, &self.holds_back, &self.awaits_deposit];
+        let mut rests = rests.into_iter().chain(&self.bypasses_ipsec);
+        let rests = rests.any(|is_so| is_so.load(Ordering::Relaxed));
+        let until = match state.is_broken || rests {
+            true => Duration::ZERO,
+            false => own.min(clock::since_boot() + self.linger + LEASE),
+        };
+        // An in-bounds write to an array map cannot fail.
+        let _ = state.kernel.set_lease(until.as_nanos() as u64);
+    }
+
+    /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
+    fn look(&self, resets: Resets) -> Option<Duration> {
+        let mut follower = lock(self.follower.get()?.as_ref()?);
+        if !self.holds_back.load(Ordering::Relaxed) {
+            // Renew first, so that the program is never attached without a lease.
+            self.renew();
+            follower.note_trunks(lock(&self.usable_trunks).clone());
+            if let Some(standing) = follower.look(&self.callers()?, resets) {
+                self.needs_hooks_held
+                    .store(follower.resets_on_detach(), Ordering::Relaxed);
+                *lock(&self.hooks) = follower.hooks();
+                self.publish(standing);
+            }
+        }
+        Some(follower.pause())
+    }
+
+    /// Collects the active LAC and subscriber addresses. The `awaits_` flags are set under the lock that
+    /// [`Self::update`] holds, so the first tunnel or subscriber is never missed.
+    fn callers(&self) -> Option<Callers> {
+        let state = self.state()?;
+        let callers = Callers::of(state.plan.table());
+        self.awaits_lac.store(callers.lacs.is_empty(), Ordering::Relaxed);
+        self.awaits_subscriber
+            .store(callers.subscribers.is_empty(), Ordering::Relaxed);
+        Some(callers)
+    }
+
+    /// Stores the status, and logs it if it has changed.
+    fn publish(&self, now: Standing) {
+        let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
+        if before != now {
+            tracing::info!(target: LOG_TARGET, "fast path: {now}");
+        }
+    }
+}
+
+fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn check_privileges() -> Result<(), FastError> {
+    let lacks = host::lacks_for_fast_path();
+    match lacks[..] {
+        [] => Ok(()),
+        [one] => Err(FastError::Privileges(format!("{one} is"))),
+        _ => Err(FastError::Privileges(format!("{} are", lacks.join(" and ")))),
+    }
+}
+
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastError> {
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    let started = thread.spawn(work);
+    started
+        .map(drop)
+        .map_err(|error| FastError::Load(error.to_string()))
+}
+
+/// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
+fn find_cards(config: FastPathConfig<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
+    if let Some(shared) = seen.upgrade()
+        && let Err(why) = shared.begin(config)
+    {
+        shared.publish(Standing::off(why.to_string()));
+    }
+    follow(seen, woken);
+}
+
+/// Polls the NICs until the fast path is dropped.
+fn follow(seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
+    while let Some(pause) = seen.upgrade().and_then(|shared| shared.look(Resets::Forbidden)) {
+        if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
+            return;
+        }
+    }
+}
+
+impl State {
+    fn carry_out(&mut self, changes: Vec<Change>) {
+        for change in changes {
+            if self.is_broken {
+                return;
+            }
+            if let Err(error) = self.kernel.carry_out(&change) {
+                tracing::error!(target: LOG_TARGET, %error, "the fast path is off: the kernel rejected an eBPF map update");
+                self.is_broken = true;
+                let _ = self.kernel.set_lease(0);
+                return;
+            }
+            match change {
+                // The slots' counters are zero, and no map key points to them yet.
+                Change::Write(ways, shared) => {
+                    let slots = self.kernel.slots(ways.pair());
+                    shared.begin_fast(ways.pair(), slots);
+                    self.written
+                        .push((ways.pair(), maintenance::Watch::new(ways.tunnel, shared, slots)));
+                }
+                Change::Retire(pair, shared) => self.retired.push((pair, shared)),
+                Change::RetireList(list) => self.retired_lists.push(list),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! A snapshot of the host's network: its links, addresses and neighbours, and the routes to the LACs, the routers and
+//! the internet.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::active_addresses::Callers;
+use super::arp_probe::Request;
+use super::configured_addresses::Expected;
+use super::neighbours::NextHop;
+use super::nic_selection::{Exit, Side};
+use crate::netlink::{Hop, INTERNET, INTERNET6, Link, Neighbour, Netlink, OwnAddress};
+
+/// Maximum number of next hops to probe in one test of a NIC.
+const PROBED_MAX: usize = 4;
+
+/// The host's network configuration at one poll.
+#[derive(Debug)]
+pub struct Surroundings {
+    /// All interfaces.
+    pub links: Vec<Link>,
+    /// The kernel's neighbour table.
+    pub neighbours: Vec<Neighbour>,
+    /// The routes to the LACs that have tunnels, and to the internet.
+    pub sides: [Side; 2],
+    /// The interfaces of the routes to the configured LACs and routers.
+    pub expected: BTreeSet<u32>,
+    /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
+    /// first.
+    pub next_hops: Vec<NextHop>,
+    /// Whether a route may depend on the interface on which a packet arrived.
+    pub routes_by_interface: bool,
+    addresses: Vec<OwnAddress>,
+}
+
+/// Looks up routes and collects their next hops.
+struct Routes {
+    netlink: Netlink,
+    next_hops: Vec<NextHop>,
+}
+
+impl Surroundings {
+    /// Reads the snapshot from the kernel. Subscribers' packets enter the kernel's routing through the
+    /// interface `tun`.
+    ///
+    /// # Errors
+    /// The kernel was too busy to answer.
+    pub fn look(callers: &Callers, expected: &Expected, tun: u32) -> io::Result<Self> {
+        let mut routes = Routes {
+            netlink: Netlink::open()?,
+            next_hops: Vec::new(),
+        };
+        let mut lacs = BTreeSet::new();
+        for (own, lac) in &callers.lacs {
+            lacs.extend(routes.find_host(*own, *lac)?);
+        }
+        let mut core = BTreeSet::new();
+        for subscriber in callers.subscribers.iter().chain(&expected.subscribers) {
+            for config in internet(*subscriber) {
+                core.extend(routes.find_network(Some(*subscriber), Some(tun), *config)?);
+            }
+        }
+        let mut configured = Vec::new();
+        for router in &expected.routers {
+            configured.extend(routes.find_host(None, *router)?);
+        }
+        // Without a pool, the subscribers' addresses are not known in advance.
+        let internet = INTERNET
+            .iter()
+            .filter(|_| expected.subscribers.is_empty() && core.is_empty());
+        for config in expected.lac_side.iter().chain(internet) {
+            configured.extend(routes.find_network(None, None, *config)?);
+        }
+        let Routes {
+            mut netlink,
+            mut next_hops,
+        } = routes;
+        let mut seen = BTreeSet::new();
+        next_hops.retain(|next_hop| seen.insert(*next_hop));
+        let side = |name, hops, is_in_use| Side {
+            name,
+            hops,
+            is_in_use,
+        };
+        Ok(Self {
+            links: netlink.links()?,
+            neighbours: netlink.neighbours()?,
+            sides: [
+                side("a LAC", lacs, !callers.lacs.is_empty()),
+                side(
+                    "the internet for subscribers' packets",
+                    core,
+                    !callers.subscribers.is_empty(),
+                ),
+            ],
+            expected: configured.iter().map(|hop| hop.interface).collect(),
+            next_hops,
+            routes_by_interface: netlink.routes_by_interface()?,
+            addresses: netlink.ipv4_addresses()?,
+        })
+    }
+
+    /// The interface with this index.
+    pub fn link(&self, index: u32) -> Option<&Link> {
+        self.links.iter().find(|link| link.index == index)
+    }
+
+    /// Describes a route that is needed and missing.
+    pub fn missing_route(&self) -> Option<String> {
+        let side = self
+            .sides
+            .iter()
+            .find(|side| side.is_in_use && side.hops.is_empty());
+        side.map(|side| format!("there is no route to {}", side.name))
+    }
+
+    /// Builds the ARP requests that test these egress interfaces.
+    pub fn probes(&self, exits: &[Exit]) -> Vec<Request> {
+        let request = |next_hop: &NextHop| {
+            let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
+            let IpAddr::V4(address) = next_hop.address else {
+                return None;
+            };
+            let known = self
+                .neighbours
+                .iter()
+                .find(|known| NextHop::of(known) == *next_hop);
+            Some(Request {
+                vlan: exit.vlan,
+                own_mac: self.link(exit.interface)?.address?,
+                own: self.own_address(exit.interface, address)?,
+                next_hop_mac: known.and_then(|known| known.mac),
+                next_hop: address,
+            })
+        };
+        self.next_hops
+            .iter()
+            .filter_map(request)
+            .take(PROBED_MAX)
+            .collect()
+    }
+
+    /// An address of the interface, preferably in the next hop's subnet. An unnumbered interface borrows one, as the kernel does.
+    fn own_address(&self, interface: u32, next_hop: Ipv4Addr) -> Option<Ipv4Addr> {
+        let own = self.addresses.iter().filter(|own| !own.net.addr().is_loopback());
+        let best = own.min_by_key(|own| (own.interface != interface, !own.net.contains(&next_hop)));
+        best.map(|own| own.net.addr())
+    }
+}
+
+impl Routes {
+    /// Looks up the route to a host that is known to exist. A directly connected host is its own next hop.
+    fn find_host(&mut self, from: Option<IpAddr>, host: IpAddr) -> io::Result<Vec<Hop>> {
+        let hops = self.netlink.find_hops(from, None, host)?;
+        self.next_hops.extend(hops.iter().map(|hop| NextHop {
+            interface: hop.interface,
+            address: hop.router.unwrap_or(host),
+        }));
+        Ok(hops)
+    }
+
+    /// Looks up the route to a sample address of a network. Only gateways are recorded as next hops, because
+    /// the address may be unused.
+    fn find_network(
+        &mut self,
+        from: Option<IpAddr>,
+        came_by: Option<u32>,
+        to: IpAddr,
+    ) -> io::Result<Vec<Hop>> {
+        let hops = self.netlink.find_hops(from, came_by, to)?;
+        self.next_hops.extend(hops.iter().filter_map(|hop| {
+            let interface = hop.interface;
+            hop.router.map(|address| NextHop { interface, address })
+        }));
+        Ok(hops)
+    }
+}
+
+fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
+    match subscriber.is_ipv4() {
+        true => &INTERNET,
+        false => &INTERNET6,
+    }
+}

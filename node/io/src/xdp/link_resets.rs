@@ -1,0 +1,139 @@
+//! Predicts which XDP operations reset a NIC's link. Most drivers take the link down for seconds when a
+//! program is attached or detached, so the node decides when that may happen, and then waits for the link to
+//! return.
+
+use std::collections::BTreeSet;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixDatagram;
+
+use super::{FastPathConfig, Hook, bypass_checks, driver_features, nic_selection};
+use crate::netlink::{Link, Netlink};
+
+/// Drivers that keep the link up. Any other driver is assumed to reset it.
+const NEVER_RESET: [&str; 3] = ["tun", "veth", "virtio_net"];
+/// Drivers that reset the link even when one program replaces another.
+const RESET_ON_REPLACE: [&str; 1] = ["bnxt_en"];
+
+/// Whether a poll may attach the program to a NIC whose driver resets the link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resets {
+    Allowed,
+    Forbidden,
+}
+
+/// The interfaces whose link was up before a reset, including bonds, their members and VLANs.
+#[derive(Debug)]
+pub struct Carriers {
+    before: BTreeSet<u32>,
+    /// The NICs that were reset.
+    pub reset: Vec<String>,
+}
+
+impl Carriers {
+    pub(super) fn note() -> Self {
+        let up = links().into_iter().filter(|link| link.has_carrier);
+        Self {
+            before: up.map(|link| link.index).collect(),
+            reset: Vec::new(),
+        }
+    }
+
+    pub(super) fn after_reset_of(self, reset: Vec<String>) -> Self {
+        Self { reset, ..self }
+    }
+
+    /// The names of the interfaces whose carrier has not returned yet. Blocks.
+    pub fn missing(&self) -> Vec<String> {
+        let is_missing = |link: &Link| !link.has_carrier && self.before.contains(&link.index);
+        links()
+            .into_iter()
+            .filter(is_missing)
+            .map(|link| link.name)
+            .collect()
+    }
+}
+
+/// Whether attaching or detaching a program resets a NIC, or a member of a bond.
+pub fn on_attach(card: &Link, links: &[Link]) -> bool {
+    drivers(card, links).any(|driver| !NEVER_RESET.contains(&driver.as_str()))
+}
+
+/// Returns whether replacing the XDP program resets the link.
+pub fn on_replace(card: &Link, links: &[Link]) -> bool {
+    drivers(card, links).any(|driver| RESET_ON_REPLACE.contains(&driver.as_str()))
+}
+
+/// Returns whether closing one of these BPF links would reset a NIC's link.
+pub fn on_detach(config: FastPathConfig<'_>, hooks: &[Hook]) -> bool {
+    let links = if hooks.is_empty() { Vec::new() } else { links() };
+    hooked(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
+}
+
+/// Returns whether a starting process may have to reset a link. The check needs no loaded program, so it does
+/// not delay other starts.
+///
+/// A process that inherits BPF links and selects its NICs automatically attaches nothing at the start.
+pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[Hook]) -> bool {
+    let links = links();
+    let is_candidate = |card: &Link| {
+        let is_nic = nic_selection::below(card.index, &links).is_ok_and(|below| below.index == card.index);
+        is_nic
+            && card.program == 0
+            && (config.simulates_resets || on_attach(card, &links))
+            && driver_features::runs_programs(card.index) != Some(false)
+    };
+    let mut candidates = links.iter().filter(|card| is_candidate(card));
+    let may_attach = match config.interfaces {
+        [] => {
+            inherited.is_empty()
+                && candidates.next().is_some()
+                && !matches!(bypass_checks::find(config.tun), Ok(Some(_)))
+        }
+        named => candidates.any(|card| nic_selection::is_named(card.index, named, &links)),
+    };
+    let is_detached = |card: &Link| {
+        !config.interfaces.is_empty()
+            && !nic_selection::is_named(card.index, config.interfaces, &links)
+            && (config.simulates_resets || on_attach(card, &links))
+    };
+    may_attach || hooked(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
+}
+
+fn hooked<'a>(hooks: &[Hook], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
+    links
+        .iter()
+        .filter(|link| hooks.iter().any(|hook| hook.card == link.index))
+}
+
+/// Lists the interfaces. The list is empty if the kernel does not answer, and the first poll then reports the
+/// NICs as pending.
+fn links() -> Vec<Link> {
+    let links = Netlink::open().and_then(|mut netlink| netlink.links());
+    links.unwrap_or_default()
+}
+
+fn drivers(card: &Link, links: &[Link]) -> impl Iterator<Item = String> {
+    let ears = nic_selection::ears(card, links);
+    let physical = links.iter().filter(move |link| ears.contains(&link.index));
+    physical.map(|link| driver(&link.name).unwrap_or_default())
+}
+
+/// The driver's name, as `ethtool -i` shows it.
+fn driver(interface: &str) -> Option<String> {
+    /// `ETHTOOL_GDRVINFO`. Its `struct ethtool_drvinfo` has 196 bytes and starts with the command and a name of 32 bytes.
+    const GET_DRIVER: u32 = 3;
+    let mut info = [0_u32; 49];
+    info[0] = GET_DRIVER;
+    let socket = UnixDatagram::unbound().ok()?;
+    // SAFETY: all zeros is a valid request, and the kernel writes one `struct ethtool_drvinfo` to `info`, which outlives the call.
+    let result = unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+            *to = from as libc::c_char;
+        }
+        request.ifr_ifru.ifru_data = info.as_mut_ptr().cast();
+        libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request)
+    };
+    let name = info[1..9].iter().flat_map(|word| word.to_ne_bytes());
+    (result == 0).then(|| name.take_while(|byte| *byte != 0).map(char::from).collect())
+}

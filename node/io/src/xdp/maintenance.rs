@@ -1,0 +1,142 @@
+//! Periodic maintenance of the fast path: renews its lease, reclaims unused slots, and notes which sessions have sent
+//! packets.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use holdfast_dataplane::SessionShared;
+use holdfast_dataplane::counters::FastSlots;
+
+use super::program::wait_for_packets;
+use super::{Shared, State, lock};
+use crate::clock;
+
+/// Interval for renewing the lease and reclaiming retired slots.
+const RENEWAL: Duration = Duration::from_millis(200);
+/// Interval for checking which sessions have sent packets.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Maximum number of waiting sessions to install per round. It bounds how long the session table's thread is
+/// blocked.
+const WAITING_PER_ROUND: usize = 1_024;
+/// Maximum number of slot pairs to free while holding the lock, so that a mass disconnect does not block the
+/// session table's thread.
+const FREED_PER_LOCK: usize = 256;
+
+/// Indexed by slot pair, so that a scan reads the slots in memory order. This thread keeps its own list,
+/// because holding the [`State`] lock for a long scan would block the session table's thread.
+type Watched = Vec<Option<Watch>>;
+
+/// Detects upstream traffic of the session in one slot pair.
+pub(super) struct Watch {
+    tunnel: u16,
+    shared: Arc<SessionShared>,
+    /// The upstream packet counter. `seen` is its value at the last poll.
+    packets: &'static AtomicU64,
+    seen: u64,
+}
+
+impl Watch {
+    pub(super) fn new(tunnel: u16, shared: Arc<SessionShared>, slots: FastSlots) -> Self {
+        Self {
+            tunnel,
+            shared,
+            packets: &slots.directions[0].counted[0],
+            seen: 0,
+        }
+    }
+
+    /// If the subscriber has sent packets since the last poll, updates the session's receive time and returns
+    /// its tunnel.
+    fn look(&mut self, now_ms: u64) -> Option<u16> {
+        let packets = self.packets.load(Relaxed);
+        (std::mem::replace(&mut self.seen, packets) != packets).then(|| {
+            self.shared.note_received(now_ms);
+            self.tunnel
+        })
+    }
+}
+
+/// Runs the maintenance loop until the fast path is dropped.
+pub(super) fn run(seen: &Weak<Shared>) {
+    let (mut looked, mut watched) = (Duration::ZERO, Watched::new());
+    let mut last_known_uses = 0;
+    while let Some(shared) = seen.upgrade() {
+        let state = shared.state.get().expect("it is loaded before");
+        shared.renew();
+        leave_out_traced(&shared, &mut lock(state));
+        take_back(state, &mut watched);
+        take_waiting(&mut lock(state));
+        // The kernel has forgotten a next hop, whose MAC address may have changed: the next poll resolves it.
+        let uses = lock(state).kernel.last_known_uses();
+        if std::mem::replace(&mut last_known_uses, uses) != uses {
+            shared.wake();
+        }
+        let now = clock::since_boot();
+        if now >= looked + LOOK {
+            looked = now;
+            note_senders(state, &mut watched, now.as_millis() as u64);
+        }
+        drop(shared);
+        std::thread::sleep(RENEWAL);
+    }
+}
+
+fn leave_out_traced(shared: &Shared, state: &mut State) {
+    let changes = state.plan.leave_out(&shared.tap.chosen());
+    state.carry_out(changes);
+}
+
+fn take_waiting(state: &mut State) {
+    let changes = state.plan.take_waiting(WAITING_PER_ROUND);
+    state.carry_out(changes);
+}
+
+fn take_back(state: &Mutex<State>, watched: &mut Watched) {
+    let pairs = std::mem::take(&mut lock(state).retired);
+    // Take `written` second, so that every retired pair is known to the list.
+    let written = std::mem::take(&mut lock(state).written);
+    for (pair, watch) in written {
+        watched.resize_with(watched.len().max(pair as usize + 1), || None);
+        watched[pair as usize] = Some(watch);
+    }
+    let mut retired = pairs
+        .iter()
+        .map(|(pair, _)| watched[*pair as usize].take())
+        .collect();
+    note_senders(state, &mut retired, clock::since_boot().as_millis() as u64);
+    let lists = std::mem::take(&mut lock(state).retired_lists);
+    if pairs.is_empty() && lists.is_empty() {
+        return;
+    }
+    wait_for_packets();
+    for pairs in pairs.chunks(FREED_PER_LOCK) {
+        SessionShared::fetch_for_totals(pairs.iter().map(|(_, shared)| &**shared));
+        let mut state = lock(state);
+        for (pair, shared) in pairs {
+            shared.end_fast(*pair, state.kernel.slots(*pair));
+            state.kernel.clear(*pair);
+            state.plan.free(*pair);
+        }
+    }
+    lists
+        .into_iter()
+        .for_each(|list| lock(state).plan.free_list(list));
+}
+
+/// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
+/// never see.
+fn note_senders(state: &Mutex<State>, watched: &mut Watched, now_ms: u64) {
+    let tunnels: BTreeSet<_> = watched
+        .iter_mut()
+        .flatten()
+        .filter_map(|watch| watch.look(now_ms))
+        .collect();
+    let state = lock(state);
+    for tunnel in tunnels.into_iter().filter_map(|id| state.plan.table().tunnel(id)) {
+        tunnel.shared.note_received(now_ms);
+    }
+}

@@ -1,0 +1,512 @@
+//! Polls the host's interfaces, routes and neighbours, attaches the XDP program to the NICs that need it, and
+//! enables forwarding through (*opens*) those that pass the ARP test.
+//!
+//! Attaching is separate from opening. Attaching can reset the link, so the caller decides when it is
+//! allowed, and a NIC keeps the program from then on. Opening and closing only change a map. The program
+//! looks up routes itself, so a poll may be a few seconds late.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use super::active_addresses::Callers;
+use super::bpf_link::Hook;
+use super::host_network::Surroundings;
+use super::link_resets::{self, Resets};
+use super::neighbours::LastKnown;
+use super::nic_health::{Asked, Trial};
+use super::nic_selection::{self, Exit};
+use super::ports::{LIKELY_CAUSES, Ports, index_of};
+use super::program::{FastError, in_words};
+use super::trunks::{self, TrunkPorts, UsableTrunk};
+use super::{Expected, FastPathConfig, Standing, arp_probe, bypass_checks, driver_features};
+use crate::netlink::{Bond, Link};
+
+const LOG_TARGET: &str = "holdfast::io::fast::follow";
+
+/// The time between two polls.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The poll interval while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
+const SOON: Duration = Duration::from_secs(1);
+const SOON_POLLS: u32 = 30;
+/// All egress interfaces are closed after this many consecutive polls without an answer from the kernel.
+const BLIND_POLLS: u32 = 3;
+/// The largest MTU at which a frame fits into one buffer. Older drivers refuse a program above it.
+const PLAIN_MTU: u32 = 3000;
+
+/// Keeps the XDP program attached to, and enabled on, the right NICs.
+pub struct Follower {
+    /// The interfaces that the operator has listed. If empty, the routes decide.
+    named: Vec<String>,
+    expected: Expected,
+    tun: String,
+    tun_index: u32,
+    simulates_resets: bool,
+    ports: Ports,
+    trunks: TrunkPorts,
+    last_known: LastKnown,
+    /// The NICs that have the program.
+    cards: BTreeMap<u32, Card>,
+    refused: BTreeMap<u32, Refusal>,
+    /// The NICs whose links were reset since [`Self::take_reset`].
+    reset: Vec<String>,
+    /// The error, once the kernel has denied permission to send ARP probes.
+    no_probes: Option<String>,
+    /// Consecutive polls without an answer from the kernel.
+    blind: u32,
+    /// Consecutive polls that left a NIC closed or a next hop unresolved.
+    unsettled: u32,
+}
+
+/// A NIC that has the XDP program attached.
+#[derive(Debug, Default)]
+struct Card {
+    /// Whether detaching the program would reset the link.
+    resets: bool,
+    trial: Trial,
+    exits: BTreeSet<Exit>,
+}
+
+/// A failed attempt to attach the program. It is repeated when these settings change, or after `holdfast reload`.
+#[derive(Debug)]
+struct Refusal {
+    settings: (u32, Option<Bond>),
+    why: String,
+}
+
+/// The NICs that need the program.
+#[derive(Debug)]
+struct Choice {
+    /// NICs that are listed, or that the routes to the tunnels' LACs and to the internet use.
+    used: BTreeSet<u32>,
+    /// NICs on which the configuration expects LACs or routers.
+    expected: BTreeSet<u32>,
+    /// Why a listed or expected interface is in neither set.
+    why: Option<String>,
+}
+
+impl Follower {
+    pub fn new(
+        config: FastPathConfig<'_>,
+        ports: Ports,
+        trunks: TrunkPorts,
+        last_known: LastKnown,
+    ) -> Result<Self, FastError> {
+        let inherit = |hook: &Hook| Card {
+            resets: true,
+            trial: if hook.is_open {
+                Trial::passed()
+            } else {
+                Trial::default()
+            },
+            exits: BTreeSet::new(),
+        };
+        Ok(Self {
+            named: config.interfaces.to_vec(),
+            expected: config.expected.clone(),
+            tun: config.tun.to_owned(),
+            tun_index: index_of(config.tun)?,
+            simulates_resets: config.simulates_resets,
+            cards: ports.hooks().map(|hook| (hook.card, inherit(hook))).collect(),
+            ports,
+            trunks,
+            last_known,
+            refused: BTreeMap::new(),
+            reset: Vec::new(),
+            no_probes: None,
+            blind: 0,
+            unsettled: 0,
+        })
+    }
+
+    /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
+    pub fn look(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
+        // A starting process cannot wait for the next poll.
+        let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
+        let attempts = if is_urgent { BLIND_POLLS } else { 1 };
+        let standing = (0..attempts).find_map(|_| self.settle(callers, resets))?;
+        // Replace the inherited program last, so that the first packet in the new one finds its egress
+        // interface open.
+        for refusing in self.ports.relieve() {
+            self.detach(refusing);
+        }
+        Some(standing)
+    }
+
+    /// Applies a new configuration.
+    pub fn reconfigure(&mut self, expected: Expected) {
+        self.expected = expected;
+    }
+
+    /// See [`super::FastPath::note_trunks`].
+    pub fn note_trunks(&mut self, usable: Vec<UsableTrunk>) {
+        self.trunks.usable = usable;
+    }
+
+    /// Allows a new attempt on the NICs that have rejected the XDP program.
+    pub fn forget_refusals(&mut self) {
+        self.refused.clear();
+    }
+
+    /// Returns the BPF links of all NICs that have the XDP program.
+    pub fn hooks(&self) -> Vec<Hook> {
+        let with_state = |hook: &Hook| Hook {
+            is_open: self
+                .cards
+                .get(&hook.card)
+                .is_some_and(|card| !card.exits.is_empty()),
+            ..hook.clone()
+        };
+        self.ports.hooks().map(with_state).collect()
+    }
+
+    /// Returns whether detaching the XDP program would reset any link.
+    pub fn resets_on_detach(&self) -> bool {
+        self.cards.values().any(|card| card.resets)
+    }
+
+    /// The NICs whose links were reset since the last call.
+    pub fn take_reset(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.reset)
+    }
+
+    /// The time until the next poll.
+    pub fn pause(&self) -> Duration {
+        match self.unsettled {
+            1..SOON_POLLS => SOON,
+            _ => INTERVAL,
+        }
+    }
+
+    fn settle(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
+        let around = Surroundings::look(callers, &self.expected, self.tun_index)
+            .and_then(|around| self.obstacle(&around.links).map(|obstacle| (around, obstacle)));
+        self.blind = if around.is_err() { self.blind + 1 } else { 0 };
+        let (around, obstacle) = match around {
+            Ok(found) => found,
+            Err(_) if self.blind < BLIND_POLLS => return None,
+            Err(error) => {
+                let why = format!("cannot read the network configuration from the kernel: {error}");
+                return Some(self.close_all(why));
+            }
+        };
+        self.follow_links(&around);
+        if let Some(obstacle) = obstacle {
+            return Some(self.close_all(format!(
+                "{obstacle}; the fast path would bypass this (to enable it anyway, list the interfaces in \
+                 [tun] fast_path)"
+            )));
+        }
+        let standing = match self.attach_all(&around, resets) {
+            Ok(choice) => self.open_all(&around, choice),
+            Err(why) => self.close_all(why),
+        };
+        let exits = self.cards.values().flat_map(|card| &card.exits);
+        let interfaces = exits.map(|exit| exit.interface).collect();
+        let is_settled = self.last_known.refresh(&around, &interfaces)
+            && self
+                .cards
+                .iter()
+                .all(|(index, card)| !card.exits.is_empty() || self.trunks.is_open(*index));
+        self.unsettled = if is_settled {
+            0
+        } else {
+            self.unsettled.saturating_add(1)
+        };
+        Some(standing)
+    }
+
+    /// Describes a host setting that the fast path would bypass, if any. An operator who lists the interfaces
+    /// accepts the bypass.
+    fn obstacle(&self, links: &[Link]) -> io::Result<Option<String>> {
+        match self.named.is_empty() {
+            true => {
+                Ok(bypass_checks::find(&self.tun)?.or_else(|| nic_selection::shaping(self.tun_index, links)))
+            }
+            false => Ok(None),
+        }
+    }
+
+    /// Forgets NICs that were removed. A starting process also detaches the program from inherited NICs that are no longer listed.
+    fn follow_links(&mut self, around: &Surroundings) {
+        self.refused.retain(|index, _| around.link(*index).is_some());
+        let (links, is_inherited) = (&around.links, self.ports.is_inherited());
+        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+            let Some(link) = around.link(index) else {
+                self.detach(index);
+                continue;
+            };
+            if is_inherited && !self.named.is_empty() && !nic_selection::is_named(index, &self.named, links) {
+                if self.resets(link, links) {
+                    self.reset.push(link.name.clone());
+                }
+                self.detach(index);
+                continue;
+            }
+            if is_inherited && link_resets::on_replace(link, links) {
+                self.reset.push(link.name.clone());
+            }
+            let resets = self.resets(link, links);
+            self.cards.entry(index).and_modify(|card| card.resets = resets);
+        }
+    }
+
+    fn resets(&self, card: &Link, links: &[Link]) -> bool {
+        self.simulates_resets || link_resets::on_attach(card, links)
+    }
+
+    /// Attaches the XDP program to the selected NICs. Selects again after each attempt, because one failure
+    /// can make the program useless on the other NICs.
+    fn attach_all(&mut self, around: &Surroundings, resets: Resets) -> Result<Choice, String> {
+        loop {
+            let choice = self.choose(around)?;
+            let is_allowed = |link: &&Link| resets == Resets::Allowed || !self.resets(link, &around.links);
+            let Some(link) = self.lacking(&choice, around).find(is_allowed) else {
+                return Ok(choice);
+            };
+            self.attach(link, &around.links);
+        }
+    }
+
+    /// The chosen NICs that do not have the program.
+    fn lacking<'a>(&self, choice: &Choice, around: &'a Surroundings) -> impl Iterator<Item = &'a Link> {
+        let lacking = choice
+            .used
+            .union(&choice.expected)
+            .filter(|index| !self.cards.contains_key(index));
+        lacking.filter_map(|index| around.link(*index))
+    }
+
+    fn choose(&self, around: &Surroundings) -> Result<Choice, String> {
+        let (links, unfit) = (&around.links, |card: &Link| self.unfit(card, &around.links));
+        let mut expected = BTreeSet::new();
+        if !self.named.is_empty() {
+            let (used, why) = nic_selection::named(&self.named, links, unfit);
+            return Ok(Choice { used, expected, why });
+        }
+        let (used, mut why) = (nic_selection::choose(&around.sides, links, unfit)?, None);
+        // An address in `[node] listen` can be on the TUN or on the loopback interface.
+        let is_ethernet = |index: &&u32| around.link(**index).is_some_and(|link| link.address.is_some());
+        for interface in around.expected.iter().filter(is_ethernet) {
+            match nic_selection::usable(*interface, links, unfit) {
+                Ok(card) => drop(expected.insert(card)),
+                // Once there are tunnels, their routes show which NICs matter.
+                Err(_) if around.sides[0].is_in_use => {}
+                Err(reason) => why = Some(reason),
+            }
+        }
+        Ok(Choice { used, expected, why })
+    }
+
+    /// Why a NIC cannot be used, as far as that is known without a new attempt.
+    fn unfit(&self, card: &Link, links: &[Link]) -> Option<String> {
+        if let Some(why) = self
+            .trunks
+            .unfit(card, &self.expected.trunks)
+            .filter(|_| self.has_trunk(card, links))
+        {
+            return Some(why);
+        }
+        let has_ours = self.cards.contains_key(&card.index);
+        if card.program != 0 && !has_ours {
+            return Some("another XDP program is attached".to_owned());
+        }
+        // Other drivers report this feature only while they have a program.
+        if (has_ours || card.kind == "veth") && driver_features::sends_redirected(card.index) == Some(false) {
+            return Some(does_not_send(card));
+        }
+        if !has_ours && driver_features::runs_programs(card.index) == Some(false) {
+            return Some(format!(
+                "the driver reports no support for native XDP; {LIKELY_CAUSES}"
+            ));
+        }
+        let refusal = self.refused.get(&card.index)?;
+        (refusal.settings == (card.mtu, card.bond)).then(|| refusal.why.clone())
+    }
+
+    fn has_trunk(&self, card: &Link, links: &[Link]) -> bool {
+        trunks::is_carried_by(card, &self.expected.trunks, links)
+    }
+
+    /// Tries to attach the XDP program, and records either the NIC or the failure.
+    fn attach(&mut self, link: &Link, links: &[Link]) {
+        let resets = self.resets(link, links);
+        if resets {
+            tracing::info!(
+                target: LOG_TARGET,
+                "fast path: attaching the XDP program to {}, which resets its link",
+                link.name
+            );
+        }
+        let attached = self.ports.attach(link.index);
+        // A bond that fails on one member undoes the change on the others, which resets them too.
+        if resets && (attached.is_ok() || link.bond.is_some()) {
+            self.reset.push(link.name.clone());
+        }
+        let Err(mut why) = attached else {
+            self.refused.remove(&link.index);
+            self.cards.insert(
+                link.index,
+                Card {
+                    resets,
+                    ..Card::default()
+                },
+            );
+            return;
+        };
+        if link.mtu > PLAIN_MTU {
+            why += &format!(
+                "; the MTU is {}, and some drivers do not support XDP above {PLAIN_MTU}",
+                link.mtu
+            );
+        }
+        why += "; run \"holdfast reload\" to try again";
+        let settings = (link.mtu, link.bond);
+        self.refused.insert(link.index, Refusal { settings, why });
+    }
+
+    /// Opens every NIC that has the program and passes the test, so that a route can move to it at any time.
+    fn open_all(&mut self, around: &Surroundings, choice: Choice) -> Standing {
+        let pending: Vec<_> = self
+            .lacking(&choice, around)
+            .map(|link| link.name.clone())
+            .collect();
+        let waiting = format!(
+            "the XDP program is not attached to {} yet, because that resets the link",
+            pending.join(", ")
+        );
+        let mut why = (!pending.is_empty()).then_some(waiting).or(choice.why);
+        if let Some(missing) = around.missing_route().filter(|_| self.named.is_empty()) {
+            let why = why.map_or(missing.clone(), |why| format!("{missing}; {why}"));
+            return Standing {
+                pending,
+                ..self.close_all(why)
+            };
+        }
+        let mut cards = Vec::new();
+        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+            let link = around.link(index).expect("removed NICs have been forgotten");
+            // Listing interfaces disables the bypass checks, so unlisted NICs must stay closed.
+            if !self.named.is_empty() && !nic_selection::is_named(index, &self.named, &around.links) {
+                self.set_exits(index, Vec::new()).expect("closing cannot fail");
+                continue;
+            }
+            match self.open(link, around) {
+                Ok(()) => cards.push(link.name.clone()),
+                Err(reason) if choice.used.contains(&index) => drop(why.get_or_insert(reason)),
+                Err(_) => {}
+            }
+        }
+        self.ports.set_needs_tun(around.routes_by_interface);
+        if cards.is_empty() {
+            why.get_or_insert_with(|| "no subscriber is online".to_owned());
+        }
+        Standing { cards, pending, why }
+    }
+
+    /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
+    fn open(&mut self, link: &Link, around: &Surroundings) -> Result<(), String> {
+        if self.has_trunk(link, &around.links) {
+            let opened = self.open_trunk(link, &around.links);
+            return opened
+                .inspect_err(|_| self.trunks.close(link.index))
+                .map_err(|why| format!("{}: {why}", link.name));
+        }
+        self.trunks.close(link.index);
+        let exits = self.usable_exits(link, around);
+        let shown = self.set_exits(link.index, exits.clone().unwrap_or_default());
+        exits.and(shown).map_err(|why| format!("{}: {why}", link.name))
+    }
+
+    fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
+        self.set_exits(link.index, Vec::new())?;
+        self.ports
+            .hear(link.index, nic_selection::ears(link, links), None)?;
+        self.unfit(link, links)
+            .map_or_else(|| self.trunks.open(link, links), Err)
+    }
+
+    fn usable_exits(&mut self, link: &Link, around: &Surroundings) -> Result<Vec<Exit>, String> {
+        let address = link.address.ok_or("not an Ethernet interface")?;
+        self.ports.hear(
+            link.index,
+            nic_selection::ears(link, &around.links),
+            Some(address),
+        )?;
+        if let Some(why) = self.unfit(link, &around.links) {
+            return Err(why);
+        }
+        let mut exits = nic_selection::exits(link.index, &around.links);
+        if self.named.is_empty() {
+            exits.retain(|exit| nic_selection::shaping(exit.interface, &around.links).is_none());
+            let asked = self.probe(link.index, &around.probes(&exits));
+            let card = self.cards.get_mut(&link.index).expect("it has the program");
+            card.trial
+                .judge(&asked, driver_features::sends_redirected(link.index))?;
+        }
+        match exits.is_empty() {
+            true => Err("the fast path can use neither the interface nor a VLAN on it".to_owned()),
+            false => Ok(exits),
+        }
+    }
+
+    fn probe(&mut self, card: u32, requests: &[arp_probe::Request]) -> Asked {
+        // The previous program would count the replies, and the start must not wait.
+        if self.ports.is_inherited() {
+            return Asked::NotYet;
+        }
+        if let Some(why) = &self.no_probes {
+            return Asked::Refused(why.clone());
+        }
+        arp_probe::test(&mut self.ports, card, requests).unwrap_or_else(|error| {
+            let why = format!("cannot send ARP probes: {error}");
+            if error.kind() == io::ErrorKind::PermissionDenied {
+                tracing::info!(target: LOG_TARGET, "fast path: {why}");
+                self.no_probes = Some(why.clone());
+            }
+            Asked::Refused(why)
+        })
+    }
+
+    /// Opens exactly these egress interfaces of a NIC, and closes its others.
+    fn set_exits(&mut self, index: u32, exits: Vec<Exit>) -> Result<(), String> {
+        let card = self.cards.get_mut(&index).expect("it has the program");
+        let exits = BTreeSet::from_iter(exits);
+        self.ports.close(card.exits.difference(&exits).copied());
+        card.exits.retain(|exit| exits.contains(exit));
+        for exit in exits {
+            if !card.exits.contains(&exit) {
+                self.ports.open(exit).map_err(in_words)?;
+                card.exits.insert(exit);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends all packets to the slow path. The XDP program stays attached.
+    fn close_all(&mut self, why: String) -> Standing {
+        let open = self
+            .cards
+            .values_mut()
+            .flat_map(|card| std::mem::take(&mut card.exits));
+        self.ports.close(open.collect::<Vec<_>>());
+        self.cards.keys().for_each(|card| self.trunks.close(*card));
+        Standing::off(why)
+    }
+
+    fn detach(&mut self, index: u32) {
+        let card = self.cards.remove(&index).unwrap_or_default();
+        self.ports.close(card.exits);
+        self.trunks.close(index);
+        self.ports.detach(index);
+    }
+}
+
+fn does_not_send(card: &Link) -> String {
+    match card.kind.as_str() {
+        "veth" => "the veth peer does not accept XDP-redirected frames (enable GRO on the peer: \
+                   ethtool -K PEER gro on)"
+            .to_owned(),
+        _ => "the driver cannot transmit XDP-redirected frames".to_owned(),
+    }
+}

@@ -1,0 +1,313 @@
+//! Attaches the XDP program to NICs, and maintains the BPF maps of the interfaces through which frames may leave.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use aya::maps::xdp::DevMapHash;
+use aya::maps::{Array, HashMap, Map, MapData, MapError};
+use aya::programs::{ProgramError, ProgramFd, TestRun, TestRunAttrs, TestRunOptions, Xdp};
+use aya::{Ebpf, Pod};
+use nix::net::if_::if_nametoindex;
+
+use super::bpf_link::Hook;
+use super::nic_selection::Exit;
+use super::program::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_for_packets};
+
+const LOG_TARGET: &str = "holdfast::io::fast::ports";
+
+/// The longest kernel tick, which bounds how long the XDP program caches a route (`TICK_NS` of
+/// `node/bpf/maps.h`).
+const TICK: Duration = Duration::from_millis(10);
+
+/// How frames leave through an interface. Mirrors `struct exit` of `node/bpf/fast.h`.
+#[derive(Clone, Copy)]
+#[repr(C)]
+struct ExitEntry {
+    port: u32,
+    /// A flag for whether to add a VLAN tag, and the VLAN ID, both in network byte order.
+    tag: [u8; 4],
+}
+
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
+unsafe impl Pod for ExitEntry {}
+
+/// The XDP program's NIC attachments and interface maps. Dropping it detaches the program, unless another
+/// process holds the BPF links.
+pub struct Ports {
+    program: Ebpf,
+    own: HashMap<MapData, u32, u64>,
+    ports: DevMapHash<MapData>,
+    exits: HashMap<MapData, u32, ExitEntry>,
+    answers: HashMap<MapData, [u8; 4], u64>,
+    needs_tun: Array<MapData, u32>,
+    attached: BTreeMap<u32, Attached>,
+    /// Whether the BPF links in `attached` still run the program of the previous process.
+    is_inherited: bool,
+}
+
+/// A NIC that has the XDP program attached.
+struct Attached {
+    hook: Hook,
+    /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
+    ears: Vec<u32>,
+    address: Option<[u8; 6]>,
+}
+
+impl Attached {
+    /// The program passes all frames to the kernel until [`Ports::hear`] is called.
+    fn by(hook: Hook) -> Self {
+        Self {
+            hook,
+            ears: Vec::new(),
+            address: None,
+        }
+    }
+}
+
+impl Ports {
+    /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
+    /// [`Self::relieve`].
+    pub fn take(kernel: &mut Kernel, inherited: Vec<Hook>) -> Result<Self, FastError> {
+        let mut program = kernel.program.take().expect("it has not been taken yet");
+        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
+        Ok(Self {
+            own: own.try_into().map_err(refused)?,
+            ports: ports.try_into().map_err(refused)?,
+            exits: exits.try_into().map_err(refused)?,
+            answers: answers.try_into().map_err(refused)?,
+            needs_tun: take("needs_tun").try_into().map_err(refused)?,
+            program,
+            is_inherited: !inherited.is_empty(),
+            attached: inherited
+                .into_iter()
+                .map(|hook| (hook.card, Attached::by(hook)))
+                .collect(),
+        })
+    }
+
+    /// Whether [`Self::relieve`] has a program to replace.
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    /// Returns the BPF links of all NICs, inherited or not.
+    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+        self.attached.values().map(|attached| &attached.hook)
+    }
+
+    /// Replaces the previous process's program with ours. Returns the NICs on which that failed.
+    pub fn relieve(&mut self) -> Vec<u32> {
+        let mut refusing = Vec::new();
+        if !std::mem::take(&mut self.is_inherited) {
+            return refusing;
+        }
+        for hook in self.hooks().cloned().collect::<Vec<_>>() {
+            if let Err(error) = hook.switch_to(self.descriptor()) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    card = hook.card,
+                    %error,
+                    "fast path: cannot replace the XDP program on an interface; detaching the old one"
+                );
+                refusing.push(hook.card);
+            }
+        }
+        refusing
+    }
+
+    /// Sets whether subscriber packets can be routed only while the TUN device exists.
+    pub fn set_needs_tun(&mut self, is_so: bool) {
+        // An in-bounds write to an array map cannot fail.
+        let _ = self.needs_tun.set(0, u32::from(is_so), 0);
+    }
+
+    /// Attaches the program to a NIC, which may reset its link.
+    ///
+    /// # Errors
+    /// Why the kernel or the driver refuses.
+    pub fn attach(&mut self, card: u32) -> Result<(), String> {
+        let hook = Hook::new(card, self.descriptor()).map_err(why_not)?;
+        self.attached.insert(card, Attached::by(hook));
+        Ok(())
+    }
+
+    /// Sets the ingress interfaces (`ears`) and the MAC address of a NIC. Without an address, the XDP program
+    /// handles no IP packets from it.
+    ///
+    /// # Errors
+    /// A map is full.
+    pub fn hear(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
+        let Some(attached) = self.attached.get_mut(&card) else {
+            return Ok(());
+        };
+        if attached.ears == ears && attached.address == address {
+            return Ok(());
+        }
+        for gone in attached.ears.iter().filter(|ear| !ears.contains(ear)) {
+            forget(&mut self.own, &mut self.ports, *gone);
+        }
+        for ear in &ears {
+            match address {
+                Some([a, b, c, d, e, f]) => self
+                    .own
+                    .insert(ear, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
+                    .map_err(in_words)?,
+                None => _ = self.own.remove(ear),
+            }
+            // Probes are injected on an ingress interface, because a bond has no receive queues.
+            self.ports.insert(*ear, card, None, 0).map_err(in_words)?;
+        }
+        self.ports.insert(card, card, None, 0).map_err(in_words)?;
+        (attached.ears, attached.address) = (ears, address);
+        Ok(())
+    }
+
+    /// Detaches the program from a NIC, which may reset its link. Its egress interfaces must be closed.
+    pub fn detach(&mut self, card: u32) {
+        let Some(attached) = self.attached.remove(&card) else {
+            return;
+        };
+        attached.hook.release();
+        for ear in attached.ears.into_iter().chain([card]) {
+            forget(&mut self.own, &mut self.ports, ear);
+        }
+    }
+
+    /// Allows the XDP program to send through this interface.
+    pub fn open(&mut self, exit: Exit) -> Result<(), MapError> {
+        let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
+        let entry = ExitEntry {
+            port: exit.card,
+            tag: [0, u8::from(exit.vlan.is_some()), high, low],
+        };
+        self.exits.insert(exit.interface, entry, 0)
+    }
+
+    /// Stops the XDP program from sending through these interfaces. On return, not even a cached route uses
+    /// them.
+    pub fn close(&mut self, exits: impl IntoIterator<Item = Exit>) {
+        let mut has_closed = false;
+        for exit in exits {
+            has_closed |= self.exits.remove(&exit.interface).is_ok();
+        }
+        if has_closed {
+            std::thread::sleep(TICK);
+            wait_for_packets();
+        }
+    }
+
+    /// Starts to count the ARP replies from a neighbour.
+    pub fn count_answers(&mut self, neighbour: Ipv4Addr) {
+        // The map can hold all neighbours of one test. A neighbour without an entry is treated as not
+        // responding.
+        let _ = self.answers.insert(neighbour.octets(), 0, 0);
+    }
+
+    /// The ARP replies since [`Self::count_answers`].
+    pub fn answers(&self, neighbour: Ipv4Addr) -> u64 {
+        self.answers.get(&neighbour.octets(), 0).unwrap_or_default()
+    }
+
+    /// Ends [`Self::count_answers`].
+    pub fn forget_answers(&mut self, neighbour: Ipv4Addr) {
+        // Two VLANs can have neighbours with the same address.
+        let _ = self.answers.remove(&neighbour.octets());
+    }
+
+    /// Sends copies of a frame through a NIC, with the same redirect as forwarded packets.
+    ///
+    /// # Errors
+    /// The kernel rejected the request, as some kernels always do.
+    pub fn probe(&mut self, card: u32, frame: &[u8], copies: u32) -> io::Result<()> {
+        let Some(ear) = self
+            .attached
+            .get(&card)
+            .and_then(|attached| attached.ears.first())
+        else {
+            return Ok(());
+        };
+        // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
+        let context = [0, frame.len() as u32, 0, *ear, 0, 0];
+        let context = context.map(u32::to_ne_bytes).concat();
+        let options = TestRunOptions {
+            data_in: Some(frame),
+            ctx_in: Some(&context),
+            repeat: copies,
+            attrs: TestRunAttrs::new().xdp_live_frames(1),
+            ..TestRunOptions::default()
+        };
+        match self.xdp(PROBE).test_run(options) {
+            Ok(_) => Ok(()),
+            Err(ProgramError::SyscallError(error)) => Err(error.io_error),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    fn descriptor(&mut self) -> &ProgramFd {
+        self.xdp(PROGRAM).fd().expect("it is loaded")
+    }
+
+    fn xdp(&mut self, name: &str) -> &mut Xdp {
+        xdp(&mut self.program, name)
+    }
+}
+
+pub(super) fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
+    let program = program.program_mut(name).expect("the object has it");
+    program.try_into().expect("it is one of XDP")
+}
+
+/// Removes an interface from the maps. Errors are ignored, because an entry may have disappeared with its
+/// interface.
+fn forget(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
+    let _ = (own.remove(&ear), ports.remove(ear));
+}
+
+/// The usual reasons why a driver refuses an XDP program.
+pub(super) const LIKELY_CAUSES: &str = "either the driver lacks XDP, or LRO, hardware GRO, SR-IOV or the number of \
+                                        queues prevents it (see dmesg and docs/fast-path.md)";
+
+/// Explains why the XDP program could not be attached.
+fn why_not(error: io::Error) -> String {
+    match error.raw_os_error() {
+        Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
+        // The kernel does not return the driver's explanation for a BPF link, and drivers use any error code.
+        _ => format!(
+            "cannot attach the XDP program in native mode: {}; {LIKELY_CAUSES}",
+            in_words(error)
+        ),
+    }
+}
+
+pub(super) fn index_of(name: &str) -> Result<u32, FastError> {
+    let found = if_nametoindex(name);
+    found.map_err(|error| FastError::Interface(name.to_owned(), error.desc().to_owned()))
+}
+
+#[cfg(test)]
+impl Kernel {
+    /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is
+    /// treated as a trunk.
+    pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<Hook>, String> {
+        let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
+        let links = links.map_err(|error| error.to_string())?;
+        let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
+        for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
+            ports.attach(link.index)?;
+            ports.hear(
+                link.index,
+                vec![link.index],
+                link.address.filter(|_| link.name != "trunk"),
+            )?;
+            for exit in super::nic_selection::exits(link.index, &links) {
+                ports.open(exit).map_err(|error| error.to_string())?;
+            }
+        }
+        let hooks = ports.hooks().cloned().collect();
+        self.program = Some(ports.program);
+        Ok(hooks)
+    }
+}

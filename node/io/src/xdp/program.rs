@@ -1,0 +1,505 @@
+//! Loads the fast path's XDP program (`node/bpf`) into the kernel, and reads and writes its BPF maps.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use aya::maps::lpm_trie::{Key, LpmTrie};
+use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
+use aya::programs::Xdp;
+use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
+use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
+use holdfast_config::values::networks::ROUTES_MAX;
+use holdfast_dataplane::counters::{FastSlot, FastSlots};
+use holdfast_dataplane::ledger::CacheLine;
+use holdfast_dataplane::protect::Protected;
+use holdfast_dataplane::rate::FastAggregates;
+use holdfast_dataplane::xdp::{Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, VERSION_3, Ways};
+use ipnet::IpNet;
+
+use super::FastPathConfig;
+use super::ports::index_of;
+use super::rings::Rings;
+use crate::shared_memory::Mapping;
+
+/// The BPF object file, compiled by `node/bpf/build.sh`.
+pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../bpf/fast.bpf.o");
+pub(super) const PROGRAM: &str = "fast";
+/// The program for ARP probes. It redirects a frame in the same way as [`PROGRAM`].
+pub(super) const PROBE: &str = "probe";
+/// The names of the per-packet outcomes, in the order of `enum outcome` in `fast.h`.
+pub const OUTCOMES: [&str; 22] = [
+    "fast",
+    "not_ours",
+    "form",
+    "no_session",
+    "peer",
+    "ppp",
+    "inner",
+    "source",
+    "protected",
+    "life",
+    "setup",
+    "size",
+    "route",
+    "port",
+    "room",
+    "lease",
+    "rate",
+    "filter",
+    "marks",
+    "ring_full",
+    "rate_up",
+    "rate_down",
+];
+/// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
+const FAST: u32 = 0;
+/// The index of `DOWN`: packets forwarded to subscribers.
+const DOWN: u32 = OUTCOMES.len() as u32;
+/// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
+const ONWARD_TO: u32 = DOWN + 1;
+/// The index of `LAST_KNOWN`.
+const LAST_KNOWN: u32 = ONWARD_TO + 1;
+
+/// The XDP program's packet counters since it was loaded.
+#[derive(Clone, Debug, Default)]
+pub struct Counted {
+    /// Packets per outcome, in the order of [`OUTCOMES`].
+    pub outcomes: Vec<u64>,
+    /// Packets forwarded from subscribers. As on the slow path, tunnel-switched packets are included in both
+    /// `up` and `down`.
+    pub up: u64,
+    /// Packets forwarded to subscribers.
+    pub down: u64,
+}
+
+impl Counted {
+    /// The packets with this outcome.
+    ///
+    /// # Panics
+    /// If the name is not in [`OUTCOMES`].
+    pub fn of(&self, outcome: &str) -> u64 {
+        let Some(at) = OUTCOMES.iter().position(|known| *known == outcome) else {
+            panic!("{outcome:?} is not an outcome of the fast path");
+        };
+        // The default value has no counters.
+        self.outcomes.get(at).copied().unwrap_or(0)
+    }
+}
+
+/// A wrapper that lets aya copy a value into a map as raw bytes.
+#[derive(Clone, Copy)]
+#[repr(transparent)]
+struct Raw<T>(T);
+
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
+unsafe impl Pod for Raw<Ends6> {}
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
+unsafe impl Pod for Raw<Extras> {}
+// SAFETY: the type consists of integers without padding, so any bit pattern is valid.
+unsafe impl Pod for Raw<List> {}
+
+const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
+
+/// Byte offset of the `traits` flags in a [`FlowEntry`].
+const TRAITS: usize = 28;
+const _: () = assert!(size_of::<FastSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
+
+/// The reason why the fast path is unavailable.
+#[derive(Debug, thiserror::Error)]
+pub enum FastError {
+    /// The kernel rejected the XDP program, or denied permission to load it.
+    #[error(
+        "cannot load the XDP program: {0} (the fast path requires Linux 6.1 or later, CAP_BPF, CAP_PERFMON \
+         and CAP_NET_ADMIN)"
+    )]
+    Load(String),
+    /// The process lacks required capabilities.
+    #[error("{0} missing")]
+    Privileges(String),
+    /// An interface does not exist, or does not accept an XDP program.
+    #[error("{0}: {1}")]
+    Interface(String, String),
+}
+
+pub(super) fn refused(error: impl std::error::Error) -> FastError {
+    FastError::Load(in_words(error))
+}
+
+/// Formats an error with its chain of causes.
+pub(super) fn in_words(error: impl std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text = format!("{text}: {cause}");
+        source = cause.source();
+    }
+    text
+}
+
+/// The maps that other processes access, including processes of other releases.
+#[derive(Clone, Debug)]
+pub struct Maps {
+    /// The lease map. Its first word is the forwarding deadline, in nanoseconds since boot.
+    pub lease: Arc<File>,
+    /// The flow entries with their counters, in the format that [`holdfast_dataplane::ledger::read`] expects.
+    pub slots: Arc<File>,
+    /// The maps that find sessions by ID, address and prefix, for [`super::dispose_of`].
+    pub lookups: Vec<Arc<File>>,
+}
+
+/// The loaded XDP program and its session maps.
+pub struct Kernel {
+    pub(super) maps: Maps,
+    /// `None` after [`super::ports::Ports`] has taken the program.
+    pub(super) program: Option<Ebpf>,
+    slots: &'static [FastSlot],
+    /// One word for each slot: see [`FastSlots::policed`].
+    policed: &'static [CacheLine],
+    pub(super) aggregates: FastAggregates,
+    /// `None` after the rings have been opened.
+    pub(super) rings: Option<Rings>,
+    memberships: Array<MapData, u32>,
+    ends6: HashMap<MapData, u32, Raw<Ends6>>,
+    extras: HashMap<MapData, u32, Raw<Extras>>,
+    lists: Array<MapData, Raw<List>>,
+    list_of: Array<MapData, u32>,
+    by_id: Names,
+    by_address: Names,
+    by_vlan: Names,
+    by_peer: Names<40>,
+    by_prefix4: LpmTrie<MapData, [u8; 4], u32>,
+    by_prefix6: LpmTrie<MapData, [u8; 16], u32>,
+    regions: Array<MapData, u64>,
+    protected: LpmTrie<MapData, [u8; 16], u32>,
+    /// The keys of `protected`.
+    protected_now: BTreeSet<(u128, u8)>,
+    lease: Array<MapData, u64>,
+    outcomes: PerCpuArray<MapData, u64>,
+}
+
+impl Kernel {
+    /// Loads the XDP program into the kernel.
+    pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastError> {
+        let port = config.listen.first().map_or(0, SocketAddr::port);
+        let port = u16::from_ne_bytes(port.to_be_bytes());
+        let tun = index_of(config.tun)?;
+        let carries_ethernet = u8::from(!config.trunks().is_empty());
+        let pairs = config.capacity.pairs();
+        let mut program = sized(pairs)
+            .override_global("carries_ethernet", &carries_ethernet, true)
+            .override_global("listen_port", &port, true)
+            .override_global("tun", &tun, true)
+            .load(OBJECT)
+            .map_err(refused)?;
+        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
+        let (by_id, by_address) = (take("by_id"), take("by_address"));
+        let (by_vlan, by_peer) = (take("by_vlan"), take("by_peer"));
+        let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
+        let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
+        let protected = take("protected");
+        let maps = Maps {
+            lease: descriptor(&lease)?,
+            slots: descriptor(&ways)?,
+            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6]
+                .into_iter()
+                .map(descriptor)
+                .collect::<Result<_, _>>()?,
+        };
+        let slots = map_slots(&maps.slots, pairs)?;
+        // The program refers to the map by this descriptor, which must stay open until the program is loaded.
+        let policed_map = take("policed");
+        let policed = mapped(&policed_map, 2 * pairs as usize / LINE_WORDS)?;
+        let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
+        let aggregates = FastAggregates {
+            settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
+            counters: mapped(&aggregated, FastAggregates::COUNTERS_LINES)?,
+        };
+        let (rings, readers) = (take("rings"), take("readers"));
+        for name in [PROGRAM, PROBE] {
+            let loaded = program.program_mut(name).expect("the object has it");
+            let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
+            loaded.load().map_err(refused)?;
+        }
+        Ok(Self {
+            maps,
+            slots,
+            policed,
+            aggregates,
+            rings: Some(Rings::new(rings, &readers)?),
+            memberships: memberships.try_into().map_err(refused)?,
+            ends6: ends6.try_into().map_err(refused)?,
+            extras: extras.try_into().map_err(refused)?,
+            lists: lists.try_into().map_err(refused)?,
+            list_of: list_of.try_into().map_err(refused)?,
+            by_id: by_id.try_into().map_err(refused)?,
+            by_address: by_address.try_into().map_err(refused)?,
+            by_vlan: by_vlan.try_into().map_err(refused)?,
+            by_peer: by_peer.try_into().map_err(refused)?,
+            by_prefix4: by_prefix4.try_into().map_err(refused)?,
+            by_prefix6: by_prefix6.try_into().map_err(refused)?,
+            regions: regions.try_into().map_err(refused)?,
+            protected: protected.try_into().map_err(refused)?,
+            protected_now: BTreeSet::new(),
+            lease: lease.try_into().map_err(refused)?,
+            outcomes: outcomes.try_into().map_err(refused)?,
+            program: Some(program),
+        })
+    }
+
+    /// Sets the time since boot at which the XDP program stops forwarding.
+    pub fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
+        self.lease.set(0, until_ns, 0)
+    }
+
+    /// Returns the memory-mapped counters and token buckets of a slot pair.
+    pub fn slots(&self, pair: u32) -> FastSlots {
+        FastSlots {
+            directions: &self.slots.as_chunks().0[pair as usize],
+            policed: self.policed(pair),
+        }
+    }
+
+    fn policed(&self, pair: u32) -> &'static [AtomicU64; 2] {
+        let slot = pair as usize * 2;
+        &self.policed[slot / LINE_WORDS].0.as_chunks().0[slot % LINE_WORDS / 2]
+    }
+
+    /// Removes the additional map entries of a slot pair that is no longer in use.
+    pub fn clear(&mut self, pair: u32) {
+        if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & OUTER6 != 0 {
+            // The entry may already have been removed with the program.
+            let _ = self.ends6.remove(&pair);
+        }
+        if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & VERSION_3 != 0 {
+            // Not every such session has an entry.
+            let _ = self.extras.remove(&pair);
+        }
+    }
+
+    /// How often the program has used a next hop's last known MAC address, because the kernel had none.
+    pub fn last_known_uses(&self) -> u64 {
+        self.counter(LAST_KNOWN)
+    }
+
+    fn counter(&self, at: u32) -> u64 {
+        let counted = self.outcomes.get(&at, 0);
+        counted.map_or(0, |each| each.iter().sum())
+    }
+
+    /// The outcomes of all packets so far.
+    pub fn counted(&self) -> Counted {
+        let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
+        let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
+        all[FAST as usize] = up + down + onward;
+        Counted {
+            up: up + onward,
+            down: down + onward,
+            outcomes: all,
+        }
+    }
+
+    /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
+    pub fn carry_out(&mut self, change: &Change) -> Result<(), MapError> {
+        match change {
+            Change::Write(ways, _) => self.write(ways),
+            Change::Ids(ids, slot) => name(&mut self.by_id, *ids, *slot),
+            Change::Address(address, slot) => name(&mut self.by_address, address.octets(), *slot),
+            Change::Prefix(IpNet::V4(net), slot) => {
+                let key = Key::new(net.prefix_len().into(), net.network().octets());
+                name_prefix(&mut self.by_prefix4, &key, *slot)
+            }
+            Change::Prefix(IpNet::V6(net), slot) => {
+                let key = Key::new(net.prefix_len().into(), net.network().octets());
+                name_prefix(&mut self.by_prefix6, &key, *slot)
+            }
+            Change::Circuit(CircuitKey::Vlan(key), slot) => name(&mut self.by_vlan, key.to_ne_bytes(), *slot),
+            Change::Circuit(CircuitKey::Peer(key), slot) => name(&mut self.by_peer, *key, *slot),
+            Change::List(at, list) => self.lists.set(*at, Raw(**list), 0),
+            Change::Filters(filters, list) => self.list_of.set(*filters, list, 0),
+            Change::Protected(protected) => self.protect(protected),
+            Change::Retire(..) | Change::RetireList(_) => Ok(()),
+        }
+    }
+
+    /// Replaces the protected prefixes. Adds before it removes, so that an address that stays protected is
+    /// never exposed in between.
+    fn protect(&mut self, protected: &Protected) -> Result<(), MapError> {
+        let key = |(bits, length): &(u128, u8)| Key::new((*length).into(), bits.to_be_bytes());
+        let prefixes = protected.prefixes();
+        for added in prefixes.difference(&self.protected_now) {
+            self.protected.insert(&key(added), 1, 0)?;
+        }
+        for (at, word) in (0..).zip(protected.regions()) {
+            self.regions.set(at, word, 0)?;
+        }
+        let before = std::mem::replace(&mut self.protected_now, prefixes);
+        let mut removed = before.difference(&self.protected_now);
+        removed.try_for_each(|removed| self.protected.remove(&key(removed)))
+    }
+
+    fn write(&mut self, ways: &Ways) -> Result<(), MapError> {
+        if let Some(ends) = ways.ends {
+            self.ends6.insert(ways.pair(), Raw(ends), 0)?;
+        }
+        if let Some(extras) = ways.extras {
+            self.extras.insert(ways.pair(), Raw(extras), 0)?;
+        }
+        if !ways.membership.is_empty() {
+            self.memberships.set(ways.pair(), ways.membership.packed(), 0)?;
+        }
+        for policed in self.policed(ways.pair()) {
+            policed.store(0, Relaxed);
+        }
+        // No map key points to these slots yet, and the system call that adds a key orders these stores
+        // before its own.
+        for (slot, way) in self.slots(ways.pair()).directions.iter().zip(ways.both) {
+            // SAFETY: the entry consists of integers without padding.
+            slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(way) });
+        }
+        Ok(())
+    }
+
+    /// Runs the XDP program on a packet as if it had arrived on `interface`. Returns the XDP action and the
+    /// resulting packet.
+    #[cfg(test)]
+    pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
+        let program = self.program.as_mut().expect("it has its program");
+        try_out(program, index_of(interface).expect("it is there"), packet)
+    }
+}
+
+/// Like [`Kernel::try_out`], for use from a thread other than the one that changes the maps.
+#[cfg(test)]
+pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
+    use aya::programs::{TestRun, TestRunOptions};
+    // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
+    let context = [0, packet.len() as u32, 0, interface, 0, 0]
+        .map(u32::to_ne_bytes)
+        .concat();
+    let mut out = vec![0; packet.len() + 256];
+    let options = TestRunOptions {
+        data_in: Some(packet),
+        data_out: Some(&mut out),
+        ctx_in: Some(&context),
+        ..TestRunOptions::default()
+    };
+    let result = super::ports::xdp(program, PROGRAM).test_run(options);
+    let result = result.expect("the kernel runs it");
+    out.truncate(result.data_size_out as usize);
+    (result.return_value, out)
+}
+
+/// Returns a loader that sizes the session maps for `pairs` slot pairs.
+fn sized(pairs: u32) -> EbpfLoader<'static> {
+    // A trie uses memory only for actual entries, so its limit can be the maximum for all sessions.
+    let prefixes = (SESSIONS_MAX * (ROUTES_MAX + ADDRESSES_PER_SESSION_MAX)) as u32;
+    let sizes: [(&[&str], u32); 3] = [
+        (&["ways", "policed"], 2 * pairs),
+        (
+            &["excess", "memberships", "by_id", "by_address", "ends6", "extras"],
+            pairs,
+        ),
+        (&["by_prefix4", "by_prefix6"], prefixes),
+    ];
+    let mut loader = EbpfLoader::new();
+    for (names, entries) in sizes {
+        names
+            .iter()
+            .for_each(|name| _ = loader.map_max_entries(name, entries));
+    }
+    loader
+}
+
+type Names<const BYTES: usize = 4> = HashMap<MapData, [u8; BYTES], u32>;
+
+fn name<const BYTES: usize>(
+    names: &mut Names<BYTES>,
+    key: [u8; BYTES],
+    slot: Option<u32>,
+) -> Result<(), MapError> {
+    match slot {
+        Some(slot) => names.insert(key, slot, 0),
+        None => names.remove(&key),
+    }
+}
+
+fn name_prefix<K: Pod>(
+    names: &mut LpmTrie<MapData, K, u32>,
+    key: &Key<K>,
+    slot: Option<u32>,
+) -> Result<(), MapError> {
+    match slot {
+        Some(slot) => names.insert(key, slot, 0),
+        None => names.remove(key),
+    }
+}
+
+/// Memory-maps the first `lines` cache lines of an array map for the lifetime of the process.
+pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastError> {
+    let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(refused)?;
+    Ok(mapping.for_good())
+}
+
+fn descriptor(map: &Map) -> Result<Arc<File>, FastError> {
+    let (Map::Array(data) | Map::HashMap(data) | Map::LpmTrie(data)) = map else {
+        unreachable!("the object has it as one of these kinds");
+    };
+    let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(refused)?;
+    Ok(Arc::new(descriptor.into()))
+}
+
+/// Memory-maps the flow entries for the lifetime of the process.
+fn map_slots(ways: &File, pairs: u32) -> Result<&'static [FastSlot], FastError> {
+    let lines = Mapping::of(ways, 2 * pairs as usize).map_err(refused)?.for_good();
+    // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<FastSlot>(), lines.len()) })
+}
+
+/// Waits for an RCU grace period, after which no in-flight packet uses a removed map entry.
+pub fn wait_for_packets() {
+    // SAFETY: the call takes only integers.
+    let waited = unsafe { libc::syscall(libc::SYS_membarrier, libc::MEMBARRIER_CMD_GLOBAL, 0, 0) };
+    if waited != 0 {
+        // Without membarrier(2), sleep for longer than any XDP program runs.
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The constants of `enum outcome` in `fast.h`, in order.
+    fn names_in_c() -> Vec<String> {
+        let header = include_str!("../../../bpf/fast.h");
+        let (_, rest) = header.split_once("enum outcome {").expect("fast.h has the enum");
+        let (body, _) = rest.split_once("};").expect("the enum ends");
+        let code = body
+            .split("/*")
+            .map(|part| part.split_once("*/").map_or(part, |(_, code)| code));
+        let code: String = code.collect();
+        code.split(',').map(|name| name.trim().to_owned()).collect()
+    }
+
+    #[test]
+    fn the_outcomes_have_the_names_and_indexes_of_the_c_enum() {
+        let in_c = names_in_c();
+        let (outcomes, others) = in_c.split_at(OUTCOMES.len());
+        assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
+        assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "OUTCOMES"]);
+        let named = [FAST, DOWN, ONWARD_TO, LAST_KNOWN].map(|at| &in_c[at as usize]);
+        assert_eq!(named, ["FAST", "DOWN", "ONWARD_TO", "LAST_KNOWN"]);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not an outcome")]
+    fn an_unknown_outcome_does_not_count_as_zero() {
+        Counted::default().of("rate-up");
+    }
+}

@@ -1,0 +1,125 @@
+//! The rings through which the XDP program hands downstream packets above their rate limit to the packet threads
+//! (`node/bpf/rings.h`).
+//!
+//! Waking a thread costs more than forwarding a packet. While packets keep arriving, a thread therefore promises to poll its
+//! ring, and the program wakes it only for packets that cannot wait.
+
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
+use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
+use holdfast_dataplane::ledger::CacheLine;
+
+use super::program::{FastError, mapped, refused};
+
+/// Maximum number of rings. Additional packet threads get none.
+const RINGS_MAX: usize = 256;
+const RING_BYTES: u32 = 1 << 21;
+/// Capacity of a ring in packets. Further packets go through the TUN interface, and are counted as
+/// `ring_full`.
+pub(crate) const RING_PACKETS: usize = RING_BYTES as usize / 1_536;
+/// Word offsets in `struct reader`.
+const POLLS_UNTIL: usize = 0;
+const RINGS: usize = 1;
+
+/// The time between two polls.
+const POLL: Duration = Duration::from_millis(1);
+/// A thread starts to poll when packets arrive more often than this.
+const BUSY: Duration = Duration::from_millis(2);
+/// How long a promise to poll lasts.
+const PROMISE: Duration = Duration::from_millis(10);
+/// The thread polls this much longer, for packets that the program was writing when the promise ended.
+const GRACE: Duration = Duration::from_millis(2);
+
+/// The maps through which the XDP program finds the rings.
+pub(super) struct Rings {
+    all: ArrayOfMaps<MapData, RingBuf<MapData>>,
+    readers: &'static [CacheLine],
+}
+
+impl Rings {
+    pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastError> {
+        Ok(Self {
+            all: rings.try_into().map_err(refused)?,
+            readers: mapped(readers, RINGS_MAX)?,
+        })
+    }
+
+    /// Creates a ring for each packet thread, which takes an RCU grace period each. The program uses a ring after its first read.
+    pub(super) fn open(&mut self, threads: usize) -> Result<Vec<Ring>, FastError> {
+        let open = |(number, CacheLine(words)): (u32, &'static CacheLine)| {
+            let definition = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
+            let map = MapData::create(definition, "ring", None).map_err(refused)?;
+            let records = RingBuf::try_from(Map::RingBuf(map)).map_err(refused)?;
+            self.all.set(number, &records, 0).map_err(refused)?;
+            Ok(Ring {
+                records,
+                polls_until: &words[POLLS_UNTIL],
+                last_packet: Duration::ZERO,
+            })
+        };
+        let rings: Vec<Ring> = (0..)
+            .zip(self.readers)
+            .take(threads)
+            .map(open)
+            .collect::<Result<_, _>>()?;
+        self.readers[0].0[RINGS].store(rings.len() as u64, Relaxed);
+        Ok(rings)
+    }
+}
+
+/// A packet thread's end of its ring.
+pub(crate) struct Ring {
+    records: RingBuf<MapData>,
+    polls_until: &'static AtomicU64,
+    last_packet: Duration,
+}
+
+impl Ring {
+    /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
+    pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(&[u8])) -> usize {
+        let mut count = 0;
+        while count < limit
+            && let Some(record) = self.records.next()
+        {
+            let (length, room) = record.split_first_chunk().expect("a record has its length");
+            take(&room[..u32::from_ne_bytes(*length) as usize]);
+            count += 1;
+        }
+        let is_busy = count > 0 && now < self.last_packet + BUSY;
+        if count > 0 {
+            self.last_packet = now;
+        }
+        let promised = self.promised();
+        // A promise is renewed rarely, because each write takes the cache line from the CPUs that run the program.
+        if is_busy && promised < now + PROMISE / 2 {
+            self.polls_until.store((now + PROMISE).as_nanos() as u64, Relaxed);
+        } else if promised.is_zero() {
+            // Tells the program that the ring has a reader.
+            self.polls_until.store(1, Relaxed);
+        }
+        count
+    }
+
+    /// How long the thread may sleep.
+    pub(crate) fn wait(&self, now: Duration) -> Duration {
+        if now < self.promised() + GRACE {
+            POLL
+        } else {
+            Duration::MAX
+        }
+    }
+
+    fn promised(&self) -> Duration {
+        Duration::from_nanos(self.polls_until.load(Relaxed))
+    }
+}
+
+impl AsFd for Ring {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.records.as_fd()
+    }
+}

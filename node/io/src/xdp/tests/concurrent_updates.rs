@@ -1,0 +1,107 @@
+//! Tests of sessions that change while another CPU is processing their packets.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use aya::Ebpf;
+
+use super::slow_path_parity::turned;
+use super::*;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+use crate::xdp::ports::index_of;
+use crate::xdp::program::try_out;
+
+/// Test duration. A race needs a packet to be delayed between two instructions, which happens only a few
+/// times in millions.
+const TIME: Duration = Duration::from_secs(3);
+/// Offset of the LAC's session ID in a downstream frame.
+const SESSION_AT: usize = ETHERNET + 20 + 8 + 4;
+
+/// The session that gets the packets, its neighbour in the maps, and one with a network that contains both addresses.
+fn subscribers() -> [SessionEntry; 3] {
+    let mut all = [1, 2, 3].map(|number| session(4, 10 + u16::from(number), [10, 0, 0, number]));
+    all[2].routes = vec!["10.0.0.0/24".parse().expect("a network")];
+    all
+}
+
+#[test]
+fn the_lookup_maps_of_an_earlier_process_are_emptied() {
+    let mut sessions = subscribers();
+    sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
+    let bed = Bed::new(&[tunnel(4)], &sessions);
+    let deleted = || {
+        let maps = bed.kernel.maps.lookups.iter();
+        maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map"))
+            .collect::<Vec<_>>()
+    };
+    // The IPv4 prefixes are the three addresses and a route.
+    assert_eq!(deleted(), [3, 3, 4, 1]);
+    assert_eq!(deleted(), [0; 4]);
+}
+
+/// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
+/// that session, and be counted for it.
+fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
+    let sessions = subscribers();
+    let mut bed = Bed::new(&[tunnel(4)], &sessions);
+    let mut program = bed.kernel.program.take().expect("it is loaded");
+    let (delivered, astray) = thread::scope(|scope| {
+        let load = scope.spawn(|| send(&mut program, &sessions[0]));
+        while !load.is_finished() {
+            change(&mut bed, &sessions);
+        }
+        load.join().expect("the kernel runs the program")
+    });
+    assert_eq!(astray, 0, "of {delivered} packets");
+    assert!(delivered > 0);
+    assert_eq!(
+        sessions.map(|one| one.shared.totals().sent_packets),
+        [delivered, 0, 0]
+    );
+}
+
+/// Sends packets for the test's duration. Returns how many were forwarded to the session `to`, and how many
+/// to another.
+fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
+    let core = index_of("core").expect("it is there");
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 50)));
+    let (begun, mut delivered, mut astray) = (Instant::now(), 0, 0);
+    while begun.elapsed() < TIME {
+        match try_out(program, core, &frame) {
+            (REDIRECT, out) if out[SESSION_AT..][..2] == (0x7000 | to.session.get()).to_be_bytes() => {
+                delivered += 1
+            }
+            (REDIRECT, _) => astray += 1,
+            (verdict, out) => assert_eq!((verdict, &out), (PASS, &frame)),
+        }
+    }
+    (delivered, astray)
+}
+
+/// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
+#[test]
+fn names_that_are_written_anew_lead_to_nobody_else() {
+    under_load(|bed, sessions| {
+        for (pair, session) in (0..).zip(&sessions[..2]) {
+            let name = Change::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
+            bed.kernel.carry_out(&name).expect("a map");
+        }
+    });
+}
+
+#[test]
+fn who_changes_his_slots_and_his_path_keeps_his_packets_and_his_count() {
+    under_load(|bed, sessions| {
+        for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {
+            for session in &sessions[..2] {
+                bed.apply(TableUpdate::Session(SessionEntry {
+                    mtu,
+                    sequencing,
+                    ..session.clone()
+                }));
+            }
+        }
+        bed.take_back();
+    });
+}

@@ -1,0 +1,114 @@
+//! Tests that send packets through real interfaces and check that they arrive.
+
+use std::os::fd::{FromRawFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use nix::net::if_::if_nametoindex;
+use nix::sys::socket::sockopt::{RcvBufForce, ReceiveTimeout};
+use nix::sys::socket::{MsgFlags, setsockopt};
+use nix::sys::time::{TimeVal, TimeValLike};
+
+use super::*;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+use crate::xdp::FastPath;
+
+/// Receive buffer size in bytes. Linux 6.1 charges about 2,000 bytes per frame.
+const RECEIVE_BUFFER: usize = 4 << 20;
+
+/// Opens a packet socket on an interface, with a receive timeout of one second.
+pub(super) fn raw_socket(interface: &str) -> OwnedFd {
+    let index = if_nametoindex(interface).expect("it is there") as i32;
+    let protocol = (libc::ETH_P_ALL as u16).to_be();
+    // SAFETY: the descriptor is new, and the address is valid during the bind call.
+    let socket = unsafe {
+        let socket = libc::socket(
+            libc::AF_PACKET,
+            libc::SOCK_RAW | libc::SOCK_CLOEXEC,
+            protocol.into(),
+        );
+        assert!(socket >= 0, "root may have a packet socket");
+        let mut address: libc::sockaddr_ll = std::mem::zeroed();
+        address.sll_family = libc::AF_PACKET as u16;
+        (address.sll_protocol, address.sll_ifindex) = (protocol, index);
+        let length = size_of_val(&address) as u32;
+        assert_eq!(libc::bind(socket, (&raw const address).cast(), length), 0);
+        OwnedFd::from_raw_fd(socket)
+    };
+    setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER).expect("root may have a larger buffer");
+    let patience = TimeVal::seconds(1);
+    setsockopt(&socket, ReceiveTimeout, &patience).expect("a timeout");
+    socket
+}
+
+/// Counts the frames that end with `ending`, until none has arrived for a second.
+fn count_arrivals(socket: &OwnedFd, ending: &[u8]) -> u64 {
+    let (mut buffer, mut count) = ([0; 2048], 0);
+    while let Ok(length) = nix::sys::socket::recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+        count += u64::from(buffer[..length].ends_with(ending));
+    }
+    count
+}
+
+#[test]
+fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
+    const PACKETS: u64 = 150;
+    build_network();
+    let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
+    let listen = [tunnel(4).local.expect("an address")];
+    let interfaces = interfaces();
+    let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
+    let fast =
+        FastPath::start(config, forward_until, Arc::default(), Succession::default()).expect("it works");
+    let entry = session(4, 11, [10, 0, 0, 1]);
+    let carrier = tunnel(4);
+    fast.update(TableUpdate::Tunnel(carrier.clone()));
+    fast.update(TableUpdate::Session(entry.clone()));
+    assert_eq!(fast.sessions(), 1);
+    // Wait for the thread that renews the lease to start.
+    std::thread::sleep(Duration::from_millis(100));
+
+    let packet = udp(false, 4000, 7, 50);
+    let message = [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21][..], &packet].concat();
+    let frame = from_lac(&tunnel(4), 0, &message);
+    let send = || {
+        for _ in 0..PACKETS {
+            nix::unistd::write(&lac, &frame).expect("the interface takes it");
+        }
+        count_arrivals(&isp, &packet[20..])
+    };
+    let octets = PACKETS * packet.len() as u64;
+    let received = || {
+        (
+            entry.shared.totals().received_packets,
+            entry.shared.totals().received_octets,
+        )
+    };
+    assert_eq!(
+        (send(), received()),
+        (PACKETS, (PACKETS, octets)),
+        "{:?}",
+        fast.counted()
+    );
+
+    // The session and its tunnel are marked as alive, although no packet thread has seen their traffic.
+    let is_heard = (0..600).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        entry
+            .shared
+            .last_received()
+            .and(carrier.shared.last_received())
+            .is_some()
+    });
+    assert!(is_heard);
+
+    // A changed session keeps its counters, and a removed session is no longer forwarded.
+    let mut changed = entry.clone();
+    changed.mtu = 1300;
+    fast.update(TableUpdate::Session(changed));
+    assert_eq!((send(), received()), (PACKETS, (2 * PACKETS, 2 * octets)));
+    fast.update(TableUpdate::RemoveSession(entry.tunnel, entry.session));
+    assert_eq!((send(), received()), (0, (2 * PACKETS, 2 * octets)));
+}

@@ -1,0 +1,252 @@
+//! Tests of rate limits and filters on the fast path.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_dataplane::DropReason;
+use holdfast_dataplane::filter::{Answer, Direction, FilterSet, Flow, Rule};
+use holdfast_dataplane::ip::View;
+use holdfast_dataplane::rate::Limits;
+use proptest::prelude::*;
+use proptest::test_runner::{Config, TestError, TestRunner};
+
+use super::*;
+use crate::clock;
+use crate::samples::entries::session;
+use crate::samples::filters::filter;
+use crate::samples::packets::udp;
+use crate::samples::random::{packets, step};
+
+/// Wraps a packet in an L2TP data message of session 11 in tunnel 4.
+pub(super) fn message(packet: &[u8]) -> Vec<u8> {
+    let protocol = if packet[0] >> 4 == 4 { 0x21 } else { 0x57 };
+    [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
+}
+
+/// A UDP packet of `bytes` for the subscriber of [`udp`], from this port. Its checksums are right.
+pub(super) fn reply(is_v6: bool, port: u16, bytes: usize) -> Vec<u8> {
+    let (header, addresses) = if is_v6 { (48, 8..40) } else { (28, 12..20) };
+    let mut packet = udp(is_v6, port, 7, bytes - header);
+    let (from, to) = packet[addresses.clone()].split_at_mut(addresses.len() / 2);
+    from.swap_with_slice(to);
+    packet
+}
+
+fn rule() -> impl Strategy<Value = String> {
+    let word = |words: &[&'static str]| prop::sample::select(words.to_vec());
+    let end = || {
+        let nets = [
+            "any",
+            "any",
+            "10.0.0.1",
+            "!10.0.0.1",
+            "192.0.2.0/24",
+            "2020::/16",
+            "!2121::/16",
+        ];
+        let ports = ["", "", " 53", " 80", " 0-2", " 1,4-5,80"];
+        (word(&nets), word(&ports)).prop_map(|(net, ports)| format!("{net}{ports}"))
+    };
+    let head = (
+        word(&["permit", "deny"]),
+        word(&["in", "out", "both"]),
+        word(&["ip", "tcp", "udp"]),
+    );
+    let options = word(&["", "", "", " established", " setup", " frag"]);
+    let text =
+        (head, end(), end(), options).prop_map(|((action, direction, protocol), from, to, options)| {
+            format!("{action} {direction} {protocol} from {from} to {to}{options}")
+        });
+    text.prop_filter("there is such a rule", |text| text.parse::<Rule>().is_ok())
+}
+
+#[test]
+fn filters_let_pass_what_they_let_pass_on_the_slow_path() {
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    (owner.filters, owner.ipv6) = (7, true);
+    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let bed = std::cell::RefCell::new(Bed::new(&[tunnel(4)], &[owner]));
+    let counts = std::cell::Cell::new([0; 2]);
+    let rules = || prop::collection::vec(rule(), 0..5);
+    let cases = (rules(), rules(), prop::collection::vec(step(), 1..12));
+    let outcome = TestRunner::new(Config::with_cases(300)).run(&cases, |(first, second, steps)| {
+        let mut bed = bed.borrow_mut();
+        let filters = [&first, &second].map(|rules| {
+            let rules: Vec<_> = rules.iter().map(String::as_str).collect();
+            filter(&rules, Answer::Silence)
+        });
+        let set = Arc::new(FilterSet::Filters(filters.to_vec()));
+        bed.apply(TableUpdate::Filters(7, set.clone()));
+        for packet in packets(&steps) {
+            let before = bed.count("filter");
+            let (verdict, _) = bed
+                .kernel
+                .try_out("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            let is_denied = bed.count("filter") > before;
+            if verdict != REDIRECT && !is_denied {
+                continue;
+            }
+            let view = View::parse(&packet).expect("the program has judged it before");
+            let passes = set.judge(Direction::In, &view, &packet, 1).is_ok();
+            let is_fragment = view.later_fragment || Flow::of(&view, &packet).is_none();
+            prop_assert!(is_denied != passes || is_fragment && is_denied, "{:?}", view);
+            let [denied, passed] = counts.get();
+            counts.set([denied + u32::from(is_denied), passed + u32::from(passes)]);
+        }
+        Ok(())
+    });
+    match outcome {
+        Ok(()) => {}
+        Err(TestError::Fail(reason, case)) => panic!("{reason}\n{case:#?}"),
+        Err(other) => panic!("{other}"),
+    }
+    let [denied, passed] = counts.get();
+    assert!(denied > 100 && passed > 100, "{denied} {passed}");
+}
+
+#[test]
+fn rates_are_held_by_both_paths_together() {
+    /// Bytes per second. The rate is so low that the test's run time does not matter.
+    const RATE: u64 = 10;
+    let packet = udp(false, 4000, 7, 72);
+    assert_eq!(packet.len(), 100);
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    owner.limits = Limits::new((RATE * 8, 1_000), (RATE * 8, 1_000));
+    let shared = owner.shared.clone();
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut verdicts = |interface, frame: &[u8]| -> Vec<u32> {
+        (0..20).map(|_| bed.kernel.try_out(interface, frame).0).collect()
+    };
+
+    let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+    assert_eq!(
+        up,
+        [vec![REDIRECT; 6], vec![PASS; 11], vec![DROP; 3]].concat(),
+        "the last ones are a flood"
+    );
+    assert_eq!(shared.totals().dropped(DropReason::RateUp), 3);
+    let down = verdicts("core", &ethernet(&reply(false, 4000, packet.len())));
+    assert_eq!(
+        down,
+        [vec![REDIRECT; 6], vec![PASS; 14]].concat(),
+        "half of the burst is for the slow path"
+    );
+    let now = clock::since_boot();
+    let rest = |bucket: &holdfast_dataplane::rate::Bucket| {
+        let limit = bucket.limit().expect("a rate");
+        (0..15).filter(|_| bucket.take(&limit, now, packet.len())).count()
+    };
+    assert_eq!((rest(&shared.buckets.up), rest(&shared.buckets.down)), (5, 5));
+    assert!(
+        shared
+            .buckets
+            .up
+            .wait(&shared.buckets.up.limit().expect("a rate"), now)
+            > Duration::ZERO
+    );
+}
+
+#[test]
+fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
+    use holdfast_dataplane::rate::{Bucket, Limit, Line, Medium};
+
+    let packet = udp(false, 4000, 7, 29);
+    let frame = from_lac(&tunnel(4), 0, &message(&packet));
+    let mut bed = Bed::new(&[tunnel(4)], &[]);
+    // The rates are so low that the test's run time does not matter.
+    for (medium, fixed, expected) in [
+        (Medium::Ethernet, 0, 21),
+        (Medium::Atm, 0, 14),
+        (Medium::Atm, 48, 28),
+        (Medium::Ptm, 32, 36),
+    ] {
+        let line = Line {
+            rate: 130,
+            medium,
+            overhead: 40,
+        };
+        let limit = Limit::on_line(fixed, 4_000, Some(line)).expect("a limit");
+        let mut owner = session(4, 11, [10, 0, 0, 1]);
+        owner.limits.up = Some(limit);
+        let ids = (owner.tunnel, owner.session);
+        bed.apply(TableUpdate::Session(owner));
+        let fast = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+        // The fast path uses half of the burst.
+        let (half, bucket) = (
+            Limit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
+            Bucket::default(),
+        );
+        let slow = (0..100).take_while(|_| bucket.take(&half, Duration::ZERO, packet.len()));
+        assert_eq!(
+            (fast.count(), slow.count()),
+            (expected, expected),
+            "{line:?} and {fixed} bit/s"
+        );
+        bed.apply(TableUpdate::RemoveSession(ids.0, ids.1));
+    }
+}
+
+#[test]
+fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share() {
+    use holdfast_dataplane::rate::{Direction, Membership};
+
+    let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    // The burst lasts 100 s, so the test's run time does not matter.
+    let membership = Membership {
+        numbers: [1, 0, 255],
+        weight: 2,
+    };
+    owner.limits = Limits::new((8_000, 100_000), (0, 0)).within(membership, false);
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let aggregates = bed.kernel.aggregates;
+    aggregates.set(1, Direction::Up, 400, 0);
+    aggregates.set(1, Direction::Down, 1, 0);
+    aggregates.set(255, Direction::Up, 50, 20);
+    let passed = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+    assert_eq!(passed.count(), 7, "half of the burst, at 8 s per packet");
+    let carried =
+        [1, 255, 2].map(|number| Direction::BOTH.map(|direction| aggregates.carried(number, direction)));
+    assert_eq!(carried, [[700, 0], [840, 0], [0, 0]]);
+}
+
+#[test]
+fn only_a_protected_destination_leaves_the_fast_path_and_not_its_neighbours() {
+    use holdfast_dataplane::Protected;
+
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    owner.ipv6 = true;
+    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    for is_v6 in [false, true] {
+        let packet = udp(is_v6, 4000, 7, 72);
+        let to = View::parse(&packet).expect("a packet").destination;
+        let around = |address, unused: u8| {
+            ipnet::IpNet::new(address, if is_v6 { 128_u8 } else { 32 } - unused).expect("a prefix")
+        };
+        let neighbour = around(to, 1)
+            .hosts()
+            .find(|other| *other != to)
+            .expect("two addresses");
+        for (nets, lacs, expected) in [
+            (vec![around(neighbour, 0)], vec![], REDIRECT),
+            (vec![around(neighbour, 0), around(to, 0)], vec![], PASS),
+            (vec![around(neighbour, 1)], vec![], PASS),
+            (vec![], vec![neighbour], REDIRECT),
+            (vec![around(to, if is_v6 { 112 } else { 24 })], vec![], PASS),
+            (vec![], vec![to], PASS),
+            (vec![], vec![], REDIRECT),
+        ] {
+            let case = format!("{to} with {nets:?} and {lacs:?}");
+            bed.apply(TableUpdate::Protected(Arc::new(Protected::new(
+                nets,
+                lacs,
+                Vec::new(),
+            ))));
+            let (verdict, _) = bed
+                .kernel
+                .try_out("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            assert_eq!(verdict, expected, "{case}");
+        }
+    }
+}

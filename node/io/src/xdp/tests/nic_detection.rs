@@ -1,0 +1,446 @@
+//! Tests that the fast path finds its NICs, probes them and follows their changes. The LAC and the router are in a
+//! separate network namespace.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use nix::net::if_::if_nametoindex;
+use nix::sys::socket::MsgFlags;
+
+use super::end_to_end::raw_socket;
+use super::limits::message;
+use super::*;
+use crate::netlink::{Netlink, Untracked};
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+use crate::xdp::nic_health::Asked;
+use crate::xdp::ports::Ports;
+use crate::xdp::{FastPath, Standing, arp_probe};
+
+/// A generous timeout, for busy machines.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// The router's second Ethernet address.
+const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 7];
+
+/// Configures the LNS side with the addresses of [`super::NETWORK`]. The veth peers are in another namespace.
+const NEAR: &str = "ip link set lo up
+for interface in access core; do ip link set $interface up; done
+ip addr add 198.51.100.1/32 dev access
+ip route add 192.0.2.1/32 dev access
+ip route add 10.0.0.0/24 dev access
+ip addr add 203.0.113.1/24 dev core
+ip route add default via 203.0.113.2 dev core
+ip neigh replace 192.0.2.1 lladdr 02:00:00:00:00:01 dev access nud stale
+ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev core nud stale
+echo 1 >/proc/sys/net/ipv4/ip_forward";
+const FAR: &str = "for interface in lac isp; do ip link set $interface up; done
+ip addr add 192.0.2.1/32 dev lac
+ip route add 198.51.100.1/32 dev lac
+ip addr add 203.0.113.2/24 dev isp";
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// A thread in another network namespace.
+pub(super) struct Far {
+    jobs: Sender<Job>,
+    thread: i32,
+}
+
+impl Far {
+    fn new() -> Self {
+        let (jobs, work) = channel::<Job>();
+        let (tell, told) = channel();
+        std::thread::spawn(move || {
+            unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+            tell.send(nix::unistd::gettid().as_raw()).expect("it waits");
+            work.into_iter().for_each(|job| job());
+        });
+        let thread = told.recv().expect("it has begun");
+        Self { jobs, thread }
+    }
+
+    pub(super) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let (tell, told): (Sender<T>, Receiver<T>) = channel();
+        let job = move || tell.send(job()).expect("it waits");
+        self.jobs.send(Box::new(job)).expect("it lives");
+        told.recv().expect("it has not panicked")
+    }
+}
+
+/// Runs a shell script in this thread's network namespace.
+pub(super) fn shell(script: &str) {
+    let done = Command::new("sh").args(["-ec", script]).output().expect("sh");
+    let said = String::from_utf8_lossy(&done.stderr).into_owned();
+    assert!(done.status.success(), "{script}: {said}");
+}
+
+/// Creates a veth pair between this namespace and the peer namespace.
+fn pair(far: &Far, near: &str, other: &str, address: &str) {
+    shell(&format!(
+        "ip link add {near} address 02:00:00:00:00:09 numtxqueues 2 numrxqueues 2 type veth \
+            peer name {other} address {address} numtxqueues 2 numrxqueues 2
+        ip link set {other} netns {}",
+        far.thread
+    ));
+}
+
+/// Builds the test network for this thread. `taking` lists the veth peers that accept XDP-redirected frames,
+/// as real NICs do.
+pub(super) fn build(taking: &'static [&'static str]) -> Far {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    let far = Far::new();
+    pair(&far, "access", "lac", "02:00:00:00:00:01");
+    pair(&far, "core", "isp", "02:00:00:00:00:02");
+    far.run(|| {
+        taking.iter().copied().for_each(take_redirected);
+        shell(FAR);
+    });
+    shell(NEAR);
+    far
+}
+
+/// Builds the test network and starts a fast path with automatic NIC selection.
+pub(super) fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
+    let far = build(taking);
+    (far, start())
+}
+
+fn start() -> FastPath {
+    let listen = [tunnel(4).local.expect("an address")];
+    let forward_until = Arc::new(AtomicU64::new(u64::MAX));
+    let fast = FastPath::start(
+        config(&[], &listen),
+        forward_until,
+        Arc::default(),
+        Succession::default(),
+    );
+    fast.expect("the kernel takes it")
+}
+
+pub(super) fn dial_in(fast: &FastPath) {
+    fast.update(TableUpdate::Tunnel(tunnel(4)));
+    fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
+}
+
+/// Waits until the fast path's status satisfies `is_so`, and returns the status text.
+pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) -> bool) -> String {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let standing = fast.standing();
+        if is_so(&standing) {
+            return standing.to_string();
+        }
+        assert!(Instant::now() < until, "{what}: {standing}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+pub(super) fn is_whole(standing: &Standing) -> bool {
+    standing.cards == ["access", "core"] && standing.why.is_none()
+}
+
+pub(super) fn is_off(standing: &Standing) -> bool {
+    standing.cards.is_empty()
+}
+
+/// Sends a subscriber's packet from the LAC to the MAC address `own`. Returns the frame that reaches the
+/// router, if any.
+pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
+    let packet = udp(false, 4000, 7, 50);
+    let mut frame = from_lac(&tunnel(4), 0, &message(&packet));
+    frame[..own.len()].copy_from_slice(&own);
+    nix::unistd::write(lac, &frame).expect("the interface takes it");
+    let mut buffer = [0; 2048];
+    while let Ok(length) = nix::sys::socket::recv(isp.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+        if buffer[..length].ends_with(&packet[20..]) {
+            return Some(buffer[..length].to_vec());
+        }
+    }
+    None
+}
+
+#[test]
+fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
+    let (far, fast) = begin(&["lac", "isp"]);
+    wait_for(&fast, "open towards the internet", |standing| {
+        standing.cards == ["core"]
+    });
+    dial_in(&fast);
+    wait_for(&fast, "on", is_whole);
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let frame = send_up(&lac, &isp, OWN).expect("it was forwarded");
+    assert_eq!(frame[..12], [2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 9]);
+
+    shell("ip link del core");
+    let said = wait_for(&fast, "off", is_off);
+    assert_eq!(
+        said,
+        "off: there is no route to the internet for subscribers' packets"
+    );
+    pair(&far, "core", "isp", "02:00:00:00:00:02");
+    far.run(|| {
+        take_redirected("isp");
+        shell("ip addr add 203.0.113.2/24 dev isp; ip link set isp up");
+    });
+    shell(
+        "ip link set core up; ip addr add 203.0.113.1/24 dev core
+        ip route add default via 203.0.113.2 dev core
+        ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev core nud stale",
+    );
+    wait_for(&fast, "on again", is_whole);
+    let isp = far.run(|| raw_socket("isp"));
+    assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
+}
+
+#[test]
+fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
+    let far = build(&["lac", "isp"]);
+    shell("for interface in access core; do ip link set $interface mtu 9000; done");
+    far.run(|| shell("for interface in lac isp; do ip link set $interface mtu 9000; done"));
+    let fast = start();
+    dial_in(&fast);
+    wait_for(&fast, "on", is_whole);
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let mut jumbo = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 50)));
+    jumbo.resize(8000, 0);
+    nix::unistd::write(&lac, &jumbo).expect("the interface takes it");
+    assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
+    let counted = fast.counted();
+    assert_eq!((counted.up, counted.of("size")), (1, 1));
+}
+
+/// Attaches the XDP program to `core`, without starting a fast path.
+fn attach_core() -> (u32, Ports) {
+    let listen = [tunnel(4).local.expect("an address")];
+    let interfaces = ["core".to_owned()];
+    let mut kernel = Kernel::load(config(&interfaces, &listen)).expect("the kernel takes it");
+    let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
+    let core = if_nametoindex("core").expect("it is there");
+    ports.attach(core).expect("veth supports XDP");
+    ports
+        .hear(core, vec![core], Some(OWN))
+        .expect("the maps have room");
+    (core, ports)
+}
+
+#[test]
+fn replies_are_counted_only_from_the_probed_neighbour() {
+    let far = build(&["lac", "isp"]);
+    far.run(|| shell("ip addr add 203.0.113.3/24 dev isp"));
+    let (_, mut ports) = attach_core();
+    let socket = raw_socket("core");
+    let [probed, other] = [[203, 0, 113, 2], [203, 0, 113, 3]].map(std::net::Ipv4Addr::from);
+    ports.count_answers(probed);
+    // The replies arrive in this order.
+    for next_hop in [other, probed] {
+        nix::unistd::write(&socket, &request(next_hop).frame()).expect("the interface takes it");
+    }
+    let until = Instant::now() + PATIENCE;
+    while ports.answers(probed) == 0 {
+        assert!(Instant::now() < until, "no reply");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert_eq!([probed, other].map(|one| ports.answers(one)), [1, 0]);
+}
+
+fn request(next_hop: std::net::Ipv4Addr) -> arp_probe::Request {
+    arp_probe::Request {
+        vlan: None,
+        own_mac: OWN,
+        own: [203, 0, 113, 1].into(),
+        next_hop_mac: None,
+        next_hop,
+    }
+}
+
+mod debian_kernel {
+    use super::*;
+
+    /// The peer drops redirected frames, so the only reply in the window is the one to the kernel's own request.
+    #[test]
+    #[ignore = "needs a kernel that sends probes: run by the suite `kernel`"]
+    fn a_reply_to_the_kernel_does_not_pass_the_test() {
+        let far = build(&["lac"]);
+        let (core, mut ports) = attach_core();
+        let router = std::net::Ipv4Addr::new(203, 0, 113, 2);
+        let mut test =
+            || arp_probe::test(&mut ports, core, &[request(router)]).expect("the kernel sends probes");
+        shell("ip neigh flush dev core");
+        let asked = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(Duration::from_millis(200));
+                let resolved = Netlink::open().and_then(|mut netlink| netlink.resolve(core, router.into()));
+                resolved.expect("root may");
+            });
+            test()
+        });
+        assert_eq!(asked, Asked::Silent(router));
+        shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
+        far.run(|| take_redirected("isp"));
+        assert!((0..100).any(|_| test() == Asked::Answered));
+    }
+}
+
+/// Returns whether this kernel allows ARP probes through XDP. If not, only the driver's feature flags decide.
+fn sends_probes() -> bool {
+    let (core, mut ports) = attach_core();
+    match ports.probe(core, &[0; LEAST_FRAME], 1) {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => false,
+        sent => sent.map(|()| true).expect("nothing else is wrong"),
+    }
+}
+
+#[test]
+fn a_card_opens_when_somebody_has_answered_there() {
+    let far = build(&["lac", "isp"]);
+    far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
+    let sends_probes = sends_probes();
+    let fast = start();
+    dial_in(&fast);
+    if !sends_probes {
+        wait_for(&fast, "on, as the kernel says that it works", is_whole);
+        return;
+    }
+    wait_for(&fast, "half of it", |standing| standing.cards == ["access"]);
+    let said = wait_for(&fast, "no answer", |standing| standing.why.is_some());
+    assert!(said.contains("core: 203.0.113.2 has not answered"), "{said}");
+    far.run(|| shell("ip addr add 203.0.113.2/24 dev isp"));
+    wait_for(&fast, "on", is_whole);
+    far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
+    wait_for(&fast, "closed again", |standing| standing.cards == ["access"]);
+}
+
+/// Without GRO, a veth peer silently drops XDP-redirected frames.
+#[test]
+fn a_card_whose_other_end_swallows_frames_stays_closed() {
+    let (far, fast) = begin(&["lac"]);
+    dial_in(&fast);
+    let said = wait_for(&fast, "closed", |standing| {
+        let is_closed = !standing.cards.iter().any(|card| card == "core");
+        is_closed && standing.why.as_ref().is_some_and(|why| why.contains("core: "))
+    });
+    // Linux 6.3 and later report this. On older kernels, the ARP probe detects it.
+    let reasons = [
+        "core: the veth peer does not accept",
+        "core: 203.0.113.2 has not answered",
+    ];
+    assert!(reasons.iter().any(|reason| said.contains(reason)), "{said}");
+    far.run(|| take_redirected("isp"));
+    wait_for(&fast, "on", is_whole);
+}
+
+#[test]
+fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    // This affects only the current thread, which keeps CAP_NET_ADMIN.
+    nix::unistd::setfsgid(1701.into());
+    nix::unistd::setfsuid(1701.into());
+    assert!(std::fs::read("/proc/thread-self/net/ip_tables_names").is_err());
+    let modules = std::fs::read_to_string("/proc/modules").unwrap_or_default();
+    let may_have =
+        !modules.contains("ip_tables ") || modules.contains("iptable_") || modules.contains("ip6table_");
+    let found = crate::xdp::bypass_checks::find("access").expect("the kernel answers");
+    assert!(
+        found
+            .as_ref()
+            .is_none_or(|why| may_have && why.contains("assumed")),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn rules_of_a_firewall_keep_it_off() {
+    let (_far, fast) = begin(&["lac", "isp"]);
+    let rules = Untracked::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
+    let own = Untracked::make("access", &[1701]).expect("the kernel has nf_tables");
+    dial_in(&fast);
+    let said = wait_for(&fast, "off", |standing| {
+        standing.why.as_ref().is_some_and(|why| why.contains("nftables"))
+    });
+    assert!(
+        said.contains("chain \"in\" of table \"holdfast-elsewhere\""),
+        "{said}"
+    );
+    drop(rules);
+    wait_for(&fast, "on", is_whole);
+    drop(own);
+}
+
+#[test]
+fn shaping_below_the_root_qdisc_or_on_the_tun_keeps_it_off() {
+    const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
+    let (_far, fast) = begin(&["lac", "isp"]);
+    let wait_until_off = |interface: &str| {
+        let expected = format!("a tc qdisc (tbf) shapes the traffic of {interface}");
+        wait_for(&fast, &expected, |standing| {
+            is_off(standing) && standing.why.as_ref().is_some_and(|why| why.contains(&expected))
+        })
+    };
+    shell(&format!(
+        "tc qdisc add dev core root handle 1: mq; tc qdisc add dev core parent 1:1 {TBF}"
+    ));
+    dial_in(&fast);
+    wait_until_off("core");
+    shell("tc qdisc del dev core parent 1:1");
+    wait_for(&fast, "on", is_whole);
+    // `access` is also the TUN of these tests, and only the TUN's shaping comes with this advice.
+    shell(&format!("tc qdisc add dev access root {TBF}"));
+    assert!(wait_until_off("access").contains("[tun] fast_path"));
+}
+
+#[test]
+fn a_rule_by_user_matters_if_it_tells_the_user_from_root() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    let differs = |user| {
+        Netlink::open()
+            .and_then(|mut netlink| netlink.routes_by_user(user))
+            .expect("an answer")
+    };
+    shell("ip rule add uidrange 0-2000 lookup 7; ip -6 rule add uidrange 1700-1800 lookup 8");
+    assert_eq!([0, 1000, 1701, 3000].map(differs), [false, false, true, true]);
+}
+
+#[test]
+fn an_address_of_our_own_that_changes_is_followed() {
+    let (far, fast) = begin(&["lac", "isp"]);
+    dial_in(&fast);
+    wait_for(&fast, "on", is_whole);
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    shell("ip link set access address 02:00:00:00:00:0a");
+    let until = Instant::now() + PATIENCE;
+    while send_up(&lac, &isp, [2, 0, 0, 0, 0, 10]).is_none() {
+        assert!(Instant::now() < until, "{:?}", fast.counted());
+    }
+}
+
+#[test]
+fn a_neighbour_who_changes_his_address_is_found_again() {
+    let (far, fast) = begin(&["lac", "isp"]);
+    shell(
+        "cd /proc/sys/net/ipv4/neigh/core
+        echo 500 >base_reachable_time_ms; echo 1 >delay_first_probe_time; echo 200 >retrans_time_ms",
+    );
+    dial_in(&fast);
+    wait_for(&fast, "on", is_whole);
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
+    far.run(|| shell("ip link set isp address 02:00:00:00:00:07"));
+    let until = Instant::now() + PATIENCE;
+    loop {
+        match send_up(&lac, &isp, OWN) {
+            Some(frame) if frame[..6] == OTHER => break,
+            Some(_) => {}
+            // The packet took the slow path, which would make the kernel resolve the neighbour. Simulate
+            // that.
+            None => {
+                let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
+                let _ = socket.send_to(&[0], "203.0.113.2:9");
+            }
+        }
+        assert!(Instant::now() < until, "{:?}", fast.counted());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}

@@ -1,0 +1,78 @@
+//! Tests of sessions with `rate_mode = "police"`. The rates are so low that a test's run time does not
+//! matter.
+
+use holdfast_dataplane::DropReason;
+use holdfast_dataplane::rate::{Direction, Limits, Membership};
+
+use super::limits::{message, reply};
+use super::*;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+
+/// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
+fn policed(membership: Membership) -> (Bed, Arc<SessionShared>) {
+    let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
+    owner.limits = Limits::new(limit, limit)
+        .policing([limit.1; 2])
+        .within(membership, false);
+    (owner.ipv6, owner.routes) = (true, vec!["2020:2020::/32".parse().expect("a prefix")]);
+    let shared = owner.shared.clone();
+    (Bed::new(&[tunnel(4)], &[owner]), shared)
+}
+
+/// How many packets of a flow are forwarded, at most `count`, and the verdict on the last one.
+fn send(
+    bed: &mut Bed,
+    direction: Direction,
+    (is_v6, port, bytes): (bool, u16, usize),
+    count: usize,
+) -> (usize, u32) {
+    let (interface, frame) = match direction {
+        Direction::Down => ("core", ethernet(&reply(is_v6, port, bytes))),
+        Direction::Up => {
+            let packet = udp(is_v6, port, 7, bytes - if is_v6 { 48 } else { 28 });
+            ("access", from_lac(&tunnel(4), 0, &message(&packet)))
+        }
+    };
+    let verdicts = (0..count).map(|sent| (sent, bed.kernel.try_out(interface, &frame).0));
+    { verdicts }
+        .find(|(_, verdict)| *verdict != REDIRECT)
+        .unwrap_or((count, REDIRECT))
+}
+
+#[test]
+fn bulk_flows_are_dropped_first_then_thin_flows_and_small_packets_last() {
+    let (mut bed, shared) = policed(Membership::default());
+    for (direction, is_v6) in [(Direction::Down, true), (Direction::Up, false)] {
+        let mut send = |port, bytes, count| send(&mut bed, direction, (is_v6, port, bytes), count);
+        assert_eq!(send(1, 1_000, 999), (120, DROP), "six eighths of the burst");
+        assert_eq!(send(2, 1_000, 999), (5, DROP), "then it is no longer thin");
+        for port in 3..6 {
+            assert_eq!(send(port, 1_000, 5), (5, REDIRECT));
+        }
+        assert_eq!(send(6, 1_000, 1), (0, DROP), "seven eighths are used");
+        assert_eq!(send(1, 400, 999), (49, DROP));
+    }
+    let totals = shared.totals();
+    assert_eq!([totals.sent_octets, totals.received_octets], [159_600; 2]);
+    assert_eq!(
+        [DropReason::RateUp, DropReason::RateDown].map(|reason| totals.dropped(reason)),
+        [4; 2]
+    );
+    assert_eq!(
+        ["rate_up", "rate_down", "rate"].map(|outcome| bed.count(outcome)),
+        [4, 4, 0]
+    );
+}
+
+#[test]
+fn a_share_of_a_full_aggregate_is_left_to_the_queues() {
+    let (mut bed, _) = policed(Membership {
+        numbers: [1, 0, 0],
+        weight: 1,
+    });
+    bed.kernel.aggregates.set(1, Direction::Down, 160, 0);
+    bed.kernel.aggregates.set(1, Direction::Up, 640, 0);
+    let sent = Direction::BOTH.map(|direction| send(&mut bed, direction, (false, 1, 1_000), 999));
+    assert_eq!(sent, [(120, DROP), (40, PASS)]);
+}

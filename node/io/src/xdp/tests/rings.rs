@@ -1,0 +1,84 @@
+//! Tests of the rings that take downstream packets above their rate limit.
+
+use std::time::Duration;
+
+use holdfast_dataplane::ip::set_checksum;
+use holdfast_dataplane::rate::Limits;
+
+use super::limits::reply;
+use super::*;
+use crate::clock;
+use crate::samples::entries::session;
+use crate::xdp::{RING_PACKETS, Ring};
+
+/// A session that has used up its rate for hours, and a ring.
+fn at_limit(mtu: u16) -> (Bed, Ring) {
+    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);
+    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let first = bed.kernel.try_out("core", &ethernet(&reply(false, 1, 1_400)));
+    assert_eq!(first.0, REDIRECT);
+    let rings = bed.kernel.rings.take().expect("the maps").open(1);
+    (bed, rings.expect("the kernel has ring buffers").remove(0))
+}
+
+fn read(ring: &mut Ring, now: Duration) -> Vec<Vec<u8>> {
+    let mut packets = Vec::new();
+    ring.read(now, usize::MAX, |packet| packets.push(packet.to_vec()));
+    packets
+}
+
+#[test]
+fn a_packet_above_the_rate_reaches_the_ring_as_a_router_would_pass_it_on() {
+    let (mut bed, mut ring) = at_limit(1_492);
+    let frame = ethernet(&reply(false, 1, 1_400));
+    assert_eq!(
+        bed.kernel.try_out("core", &frame),
+        (PASS, frame.clone()),
+        "the ring has no reader yet"
+    );
+    assert_eq!(read(&mut ring, Duration::ZERO).len(), 0);
+
+    for (is_v6, bytes) in [(false, 28), (false, 1_400), (true, 1_280)] {
+        let mut packet = reply(is_v6, 1, bytes);
+        let mut padded = ethernet(&packet);
+        padded.resize(padded.len().max(LEAST_FRAME), 0);
+        assert_eq!(bed.kernel.try_out("core", &padded).0, DROP);
+        packet[if is_v6 { 7 } else { 8 }] -= 1;
+        if !is_v6 {
+            set_checksum(&mut packet[..20]);
+        }
+        assert_eq!(read(&mut ring, Duration::ZERO), [packet]);
+    }
+
+    let taken = (0..2 * RING_PACKETS).take_while(|_| bed.kernel.try_out("core", &frame).0 == DROP);
+    assert_eq!(taken.count(), RING_PACKETS);
+    assert_eq!(bed.kernel.try_out("core", &frame), (PASS, frame.clone()));
+    assert_eq!((bed.count("ring_full"), bed.count("rate_down")), (2, 0));
+    assert_eq!(read(&mut ring, Duration::ZERO).len(), RING_PACKETS);
+}
+
+#[test]
+fn all_packets_of_a_session_with_jumbo_frames_go_through_the_tun() {
+    let (mut bed, mut ring) = at_limit(2_000);
+    read(&mut ring, Duration::ZERO);
+    assert_eq!(
+        bed.kernel.try_out("core", &ethernet(&reply(false, 1, 100))).0,
+        PASS
+    );
+}
+
+#[test]
+fn a_thread_polls_only_while_packets_keep_arriving() {
+    let (mut bed, mut ring) = at_limit(1_492);
+    let (start, frame) = (clock::since_boot(), ethernet(&reply(false, 1, 1_400)));
+    let at = |ms| start + Duration::from_millis(ms);
+    read(&mut ring, start);
+    let polls_after = [10, 20, 21, 60].map(|ms| {
+        bed.kernel.try_out("core", &frame);
+        assert_eq!(read(&mut ring, at(ms)).len(), 1);
+        ring.wait(at(ms + 5)) < Duration::MAX
+    });
+    assert_eq!(polls_after, [false, false, true, false]);
+}

@@ -1,0 +1,210 @@
+//! Tests of when and where the fast path forwards: the lease, the route cache, and a missing TUN interface.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_dataplane::Protected;
+use holdfast_dataplane::ip::View;
+
+use super::nic_detection::shell;
+use super::slow_path_parity::turned;
+use super::*;
+use crate::clock;
+use crate::samples::entries::session;
+use crate::samples::packets::udp;
+use crate::shared_memory::Mapping;
+use crate::xdp::FastPath;
+
+#[test]
+fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
+    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
+    let mut verdict = |octets| {
+        let frame = ethernet(&turned(&udp(false, 4000, 7, octets)));
+        bed.kernel.try_out("core", &frame).0
+    };
+    for _ in 0..20 {
+        assert_eq!(
+            [100, 500, 700, 100].map(&mut verdict),
+            [REDIRECT, REDIRECT, PASS, REDIRECT]
+        );
+    }
+    shell("ip route replace blackhole 192.0.2.1/32");
+    let is_forgotten = (0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(1));
+        verdict(100) == PASS
+    });
+    assert!(is_forgotten);
+}
+
+/// One session, in a tunnel over IPv4 or IPv6.
+fn bed_over(v6: bool) -> Bed {
+    let mut entry = tunnel(4);
+    if v6 {
+        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
+        entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
+    }
+    Bed::new(&[entry], &[session(4, 11, [10, 0, 0, 1])])
+}
+
+#[test]
+fn the_route_to_a_lac_is_that_of_a_local_socket() {
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+    for (v6, router) in [(false, "203.0.113.2"), (true, "2001:db8::2")] {
+        for (interface, next_hop) in [("core", LAC), ("lo", ROUTER)] {
+            let mut bed = bed_over(v6);
+            let ip = if v6 { "ip -6" } else { "ip -4" };
+            shell(&format!(
+                "{ip} route add default via {router} dev core table 100; {ip} rule add iif {interface} lookup 100"
+            ));
+            let (verdict, out) = bed.kernel.try_out("core", &frame);
+            assert_eq!(
+                (verdict, &out[..6]),
+                (REDIRECT, &next_hop[..]),
+                "{ip}, iif {interface}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_interface_that_does_not_forward_reaches_no_subscriber() {
+    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+    let blocks = [
+        (false, "echo 0 >/proc/sys/net/ipv4/conf/access/forwarding"),
+        (true, "echo 0 >/proc/sys/net/ipv6/conf/access/forwarding"),
+        (false, "ip rule add iif access prohibit"),
+        (true, "ip -6 rule add iif access blackhole"),
+        (
+            false,
+            "ip route add unreachable default table 7; ip rule add iif access lookup 7",
+        ),
+    ];
+    for (v6, block) in blocks {
+        let mut bed = bed_over(v6);
+        shell(block);
+        let verdicts = ["access", "core"].map(|interface| bed.kernel.try_out(interface, &frame).0);
+        assert_eq!(verdicts, [PASS, REDIRECT], "{block}");
+    }
+}
+
+#[test]
+fn what_is_for_this_host_goes_to_no_subscriber_who_has_a_network_around_it() {
+    let mut around = session(4, 11, [10, 0, 1, 1]);
+    around.ipv6 = true;
+    around.routes = ["10.0.0.0/8", "2020:2020::/32"]
+        .map(|net| net.parse().expect("a network"))
+        .into();
+    let mut bed = Bed::new(&[tunnel(4)], &[around]);
+    let packets = [false, true].map(|v6| turned(&udp(v6, 4000, 7, 100)));
+    let addresses = packets
+        .each_ref()
+        .map(|packet| View::parse(packet).expect("a packet").destination.into());
+    for (ours, verdict) in [(&addresses[..], PASS), (&[], REDIRECT)] {
+        let protected = Protected::new(ours.iter().copied(), [], Vec::new());
+        bed.apply(TableUpdate::Protected(Arc::new(protected)));
+        for packet in &packets {
+            assert_eq!(bed.kernel.try_out("core", &ethernet(packet)).0, verdict);
+        }
+    }
+}
+
+#[test]
+fn the_lease_is_never_longer_than_the_node_may_forward() {
+    build_network();
+    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
+    let succession = Succession {
+        linger,
+        awaits_deposit: true,
+        ..Succession::default()
+    };
+    let before = clock::since_boot();
+    let fast = FastPath::start(
+        config(&interfaces, &listen),
+        until_ms.clone(),
+        Arc::default(),
+        succession,
+    );
+    let fast = fast.expect("it works");
+    let word = Mapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
+    let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
+    assert_eq!(lease(), Duration::ZERO);
+    fast.note_deposited();
+    assert!(lease() >= before + linger && lease() < clock::since_boot() + 2 * linger);
+    until_ms.store(1234, Relaxed);
+    fast.renew();
+    assert_eq!(lease(), Duration::from_millis(1234));
+    fast.suspend(true);
+    assert_eq!(lease(), Duration::ZERO);
+}
+
+#[test]
+fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
+    for (rule, arrivals) in [("from 10.9.0.0/16", 1), ("iif gone", 0)] {
+        build_network();
+        shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
+        let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
+        let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+        let config = FastPathConfig {
+            tun: "gone",
+            ..config(&interfaces, &listen)
+        };
+        let fast = FastPath::start(
+            config,
+            Arc::new(u64::MAX.into()),
+            Arc::default(),
+            Succession::default(),
+        );
+        let fast = fast.expect("it works");
+        nic_detection::dial_in(&fast);
+        assert!(nic_detection::send_up(&lac, &isp, OWN).is_some());
+        shell("ip link del gone");
+        assert_eq!(
+            nic_detection::send_up(&lac, &isp, OWN).iter().count(),
+            arrivals,
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
+    build_network();
+    let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
+    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let start = |hooks: Vec<Hook>| {
+        let succession = Succession {
+            linger: Duration::from_secs(600),
+            is_at_work: !hooks.is_empty(),
+            hooks,
+            awaits_deposit: false,
+        };
+        let fast = FastPath::start(
+            config(&interfaces, &listen),
+            Arc::new(u64::MAX.into()),
+            Arc::default(),
+            succession,
+        );
+        fast.inspect(nic_detection::dial_in).expect("it works")
+    };
+    let hooks = start(Vec::new()).hooks();
+    let next = start(hooks);
+    let forwarded = || nic_detection::send_up(&lac, &isp, OWN).map(|_| next.counted().up);
+    assert_eq!(forwarded(), Some(0));
+    next.take_over();
+    assert_eq!(forwarded(), Some(1));
+}
+
+#[test]
+fn a_short_packet_leaves_in_a_padded_frame() {
+    let mut bed = bed_over(false);
+    // An IPsec NAT keepalive has 29 bytes.
+    let packet = udp(false, 4500, 4500, 1);
+    let frame = from_lac(&tunnel(4), 0, &limits::message(&packet));
+    let (verdict, out) = bed.kernel.try_out("access", &frame);
+    assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, LEAST_FRAME));
+    assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
+}

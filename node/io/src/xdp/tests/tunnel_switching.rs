@@ -1,0 +1,62 @@
+//! Tests of tunnel switching on the fast path.
+
+use holdfast_dataplane::downlink::DATA_LEAD;
+use holdfast_dataplane::header;
+
+use super::*;
+use crate::samples::entries::{session, session_id, tunnel_id};
+
+#[test]
+fn frames_go_from_tunnel_to_tunnel_as_they_are() {
+    let lac = tunnel(4);
+    let mut next = tunnel(5);
+    next.peer = "203.0.113.7:1701".parse().expect("an address");
+    next.local = Some("203.0.113.1:1701".parse().expect("an address"));
+    let sessions = [session(4, 11, [10, 0, 0, 1]), session(5, 12, [10, 0, 0, 2])];
+    let mut bed = Bed::new(&[lac.clone(), next.clone()], &sessions);
+    let done = Command::new("ip")
+        .args("neigh replace 203.0.113.7 lladdr 02:00:00:00:00:07 dev core nud permanent".split(' '))
+        .status();
+    assert!(done.expect("ip").success());
+    let ids = [(4, 11), (5, 12)].map(|(tunnel, session)| (tunnel_id(tunnel), session_id(session)));
+    bed.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
+    bed.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
+
+    // An LCP Echo-Request: PPP control frames are switched on the fast path too.
+    let frame = [0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 1, 2, 3, 4];
+    let ways = [("access", &lac, &next, 0, 1), ("core", &next, &lac, 1, 0)];
+    for (interface, from, to, own, other) in ways {
+        for with_length in [false, true] {
+            let mut payload = vec![if with_length { 0x40 } else { 0 }, 2];
+            if with_length {
+                payload.extend([0, 8 + frame.len() as u8]);
+            }
+            payload.extend(ids[own].0.get().to_be_bytes());
+            payload.extend(ids[own].1.get().to_be_bytes());
+            payload.extend(frame);
+            let (verdict, out) = bed.kernel.try_out(interface, &from_lac(from, 0x49, &payload));
+            assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.counted());
+            let mut expected = [&[0; DATA_LEAD][..], &frame].concat();
+            let session = 0x7000 | ids[other].1.get();
+            let start = header::write_data(&mut expected, DATA_LEAD, 0x7000 | to.tunnel.get(), session, None);
+            let mut back = to.clone();
+            (back.peer, back.local) = (to.local.expect("an address"), Some(to.peer));
+            // The DSCP is kept. The ECN field is not, because the next peer may not propagate marks.
+            let mut expected = from_lac(&back, 0x48, &expected[start..]);
+            expected.resize(expected.len().max(LEAST_FRAME), 0);
+            // Ignore the Identification, DF and the checksums, which the XDP program sets differently.
+            let same = |frame: &[u8]| [&frame[14..18], &frame[22..24], &frame[26..40], &frame[42..]].concat();
+            assert_eq!(same(&out), same(&expected));
+        }
+        let counted = &sessions[own].shared.totals();
+        assert_eq!((counted.received_packets, counted.received_octets), (2, 24));
+    }
+    let sent = sessions.map(|session| session.shared.totals().sent_octets);
+    assert_eq!(sent, [24, 24]);
+
+    // Without the other leg, the frame goes to the slow path.
+    bed.apply(TableUpdate::RemoveSession(ids[1].0, ids[1].1));
+    let payload = [&[0, 2, 0, 4, 0, 11][..], &frame].concat();
+    let (verdict, _) = bed.kernel.try_out("access", &from_lac(&lac, 0, &payload));
+    assert_eq!(verdict, PASS);
+}

@@ -1,0 +1,201 @@
+//! Tests of L2TPv3 on the fast path, in every data format and over both transports and both IP versions.
+
+use holdfast_dataplane::ip::{self, View};
+use holdfast_dataplane::{Encapsulation, checksum, header};
+use holdfast_protocol::v3::iana::IP_PROTOCOL;
+use holdfast_protocol::v3::{Format, Transport};
+
+use super::slow_path_parity::{one_hop_less, turned};
+use super::*;
+use crate::samples::entries::{PEER_ID, format, pseudowire, session};
+use crate::samples::packets::udp;
+
+const OWN_ID: u32 = 0x0004_000b;
+const UDP_HEADER: usize = 8;
+
+pub(super) fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
+    let mut entry = tunnel(4);
+    if is_ipv6 {
+        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
+        entry.local = "[2001:db8:1::9]:1701".parse().ok();
+    }
+    entry
+}
+
+/// As [`from_lac`], over the tunnel's transport.
+pub(super) fn from_peer(entry: &TunnelEntry, message: &[u8]) -> Vec<u8> {
+    let mut frame = from_lac(entry, 0, message);
+    if header::transport(&entry.peer) == Transport::Udp {
+        return frame;
+    }
+    let (length, length_at, protocol_at) = if entry.peer.is_ipv4() {
+        (20, 2, 9)
+    } else {
+        (40, 4, 6)
+    };
+    frame.drain(ETHERNET + length..ETHERNET + length + UDP_HEADER);
+    let outer = &mut frame[ETHERNET..ETHERNET + length];
+    let counted = message.len() + if entry.peer.is_ipv4() { length } else { 0 };
+    outer[length_at..][..2].copy_from_slice(&(counted as u16).to_be_bytes());
+    outer[protocol_at] = IP_PROTOCOL;
+    if entry.peer.is_ipv4() {
+        ip::set_checksum(outer);
+    }
+    frame
+}
+
+fn in_ppp(packet: &[u8]) -> Vec<u8> {
+    [&[0, 0x21], packet].concat()
+}
+
+fn routed(mut packet: Vec<u8>) -> Vec<u8> {
+    one_hop_less(&mut packet);
+    packet
+}
+
+fn check_up(bed: &mut Bed, entry: &TunnelEntry, receive: Format) {
+    let (transport, packet) = (header::transport(&entry.peer), udp(false, 4000, 7, 50));
+    let right = receive.message(transport, OWN_ID, None, &in_ppp(&packet));
+    let (verdict, out) = bed.kernel.try_out("access", &from_peer(entry, &right));
+    assert_eq!(
+        (verdict, &out[ETHERNET..]),
+        (REDIRECT, &routed(packet.clone())[..]),
+        "{receive:?} {entry:?}"
+    );
+    // Any other Session ID, cookie or sublayer is left to the slow path.
+    for at in transport.lead() - 4..receive.header_len(transport) {
+        let mut wrong = right.clone();
+        wrong[at] ^= 0x40;
+        assert_eq!(
+            bed.kernel.try_out("access", &from_peer(entry, &wrong)).0,
+            PASS,
+            "byte {at}"
+        );
+    }
+    let mut other = entry.clone();
+    let (port, other_transport) = if transport == Transport::Ip {
+        (1701, Transport::Udp)
+    } else {
+        (0, Transport::Ip)
+    };
+    other
+        .local
+        .iter_mut()
+        .chain([&mut other.peer])
+        .for_each(|end| end.set_port(port));
+    let astray = from_peer(
+        &other,
+        &receive.message(other_transport, OWN_ID, None, &in_ppp(&packet)),
+    );
+    let as_v2 = from_lac(&tunnel_over(entry.peer.is_ipv6()), 0, &limits::message(&packet));
+    assert_eq!(
+        [astray, as_v2].map(|frame| bed.kernel.try_out("access", &frame).0),
+        [PASS; 2]
+    );
+}
+
+fn check_down(bed: &mut Bed, entry: &TunnelEntry, send: Format) {
+    let (transport, packet) = (header::transport(&entry.peer), turned(&udp(false, 4000, 7, 51)));
+    let (verdict, out) = bed.kernel.try_out("core", &ethernet(&packet));
+    assert_eq!(verdict, REDIRECT, "{send:?} {entry:?}");
+    assert_eq!(
+        message_to(entry, &out),
+        send.message(transport, PEER_ID, None, &in_ppp(&routed(packet)))
+    );
+}
+
+/// Checks the outer headers of a frame for the peer, and returns the L2TP message in it.
+pub(super) fn message_to<'a>(entry: &TunnelEntry, out: &'a [u8]) -> &'a [u8] {
+    let transport = header::transport(&entry.peer);
+    let (out, outer) = (
+        &out[ETHERNET..],
+        View::parse(&out[ETHERNET..]).expect("well formed"),
+    );
+    assert_eq!((outer.destination, outer.length), (entry.peer.ip(), out.len()));
+    assert!(entry.peer.is_ipv6() || checksum::add(0, checksum::sum(&out[..outer.header])) == 0xffff);
+    let mut message = &out[outer.header..];
+    assert_eq!(
+        outer.protocol,
+        if transport == Transport::Ip {
+            IP_PROTOCOL
+        } else {
+            ip::UDP
+        }
+    );
+    if transport == Transport::Udp {
+        assert_eq!(
+            message[..6],
+            [1701, 1701, message.len() as u16].map(u16::to_be_bytes).concat()
+        );
+        if entry.peer.is_ipv6() {
+            let pseudo = checksum::pseudo_header(&out[8..40], ip::UDP, message.len());
+            assert_eq!(checksum::add(pseudo, checksum::sum(message)), 0xffff);
+        }
+        message = &message[UDP_HEADER..];
+    }
+    message
+}
+
+#[test]
+fn all_formats_are_forwarded() {
+    let mut bed = Bed::new(&[], &[]);
+    let kinds = [
+        (0, false),
+        (4, false),
+        (8, false),
+        (0, true),
+        (4, true),
+        (8, true),
+    ];
+    let ways = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
+    for (is_ipv6, transport) in ways.concat() {
+        for (up, down) in kinds
+            .into_iter()
+            .zip(kinds.into_iter().rev())
+            .chain([(kinds[0], kinds[0])])
+        {
+            let (mut entry, mut owner) = (tunnel_over(is_ipv6), session(4, 11, [10, 0, 0, 1]));
+            let (receive, send) = (format(up.0, 0xa5, up.1), format(down.0, 0xfe, down.1));
+            pseudowire(&mut entry, &mut owner, transport, receive, send);
+            bed.apply(TableUpdate::Tunnel(entry.clone()));
+            bed.apply(TableUpdate::Session(owner));
+            check_up(&mut bed, &entry, receive);
+            check_down(&mut bed, &entry, send);
+            bed.apply(TableUpdate::RemoveTunnel(entry.tunnel));
+        }
+    }
+}
+
+#[test]
+fn a_pseudowire_of_a_subscriber_is_forwarded_like_other_traffic() {
+    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    let mut packet = turned(&udp(false, 4000, 7, 50));
+    packet[9] = IP_PROTOCOL;
+    ip::set_checksum(&mut packet[..20]);
+    assert_eq!(bed.kernel.try_out("core", &ethernet(&packet)).0, REDIRECT);
+}
+
+#[test]
+fn v_40_a_circuit_that_is_down_leaves_the_fast_path() {
+    let (mut entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
+    pseudowire(
+        &mut entry,
+        &mut owner,
+        Transport::Udp,
+        Format::default(),
+        Format::default(),
+    );
+    let mut bed = Bed::new(&[entry], &[owner.clone()]);
+    for (is_active, verdict) in [(false, PASS), (true, REDIRECT)] {
+        if let Encapsulation::V3(wire) = &mut owner.encapsulation {
+            wire.is_active = is_active;
+        }
+        bed.apply(TableUpdate::Session(owner.clone()));
+        assert_eq!(
+            bed.kernel
+                .try_out("core", &ethernet(&turned(&udp(false, 4000, 7, 50))))
+                .0,
+            verdict
+        );
+    }
+}

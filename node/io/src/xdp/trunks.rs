@@ -1,0 +1,132 @@
+//! Enables the fast path on the trunks of Ethernet pseudowires.
+//!
+//! A trunk receives frames from customers, who could pose as a LAC or as the core. The XDP program therefore
+//! never forwards subscriber packets on a NIC that carries a trunk.
+
+use std::collections::BTreeMap;
+
+use aya::maps::{Array, HashMap, MapData};
+
+use super::program::{FastError, Kernel, in_words, refused};
+use super::{driver_features, nic_selection};
+use crate::netlink::Link;
+
+/// `PORTS_MAX` of `node/bpf/maps.h`.
+pub const TRUNKS_MAX: usize = 64;
+
+/// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, and whether one pseudowire has the whole port.
+type Entry = [u32; 4];
+
+/// A trunk without any fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UsableTrunk {
+    /// The index of its interface.
+    pub interface: u32,
+    /// Whether one pseudowire has the whole port.
+    pub is_whole: bool,
+}
+
+/// The BPF maps of the trunks.
+pub struct TrunkPorts {
+    /// The interfaces that may be trunks. The position of each is its number.
+    names: Vec<String>,
+    pub usable: Vec<UsableTrunk>,
+    trunks: Array<MapData, Entry>,
+    trunk_of: HashMap<MapData, u32, u32>,
+    /// For each open NIC, its map entry and its ingress interfaces.
+    open: BTreeMap<u32, (Entry, Vec<u32>)>,
+}
+
+impl TrunkPorts {
+    /// Takes the maps from `kernel`.
+    pub fn take(kernel: &mut Kernel, names: &[String]) -> Result<Self, FastError> {
+        let program = kernel.program.as_mut().expect("it has not been taken yet");
+        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        Ok(Self {
+            names: names.to_vec(),
+            usable: Vec::new(),
+            trunks: take("trunks").try_into().map_err(refused)?,
+            trunk_of: take("trunk_of").try_into().map_err(refused)?,
+            open: BTreeMap::new(),
+        })
+    }
+
+    /// Why a NIC that carries a trunk must not get the program.
+    pub fn unfit(&self, card: &Link, trunks: &[String]) -> Option<String> {
+        let is_listed = trunks.contains(&card.name) && self.names.contains(&card.name);
+        (!is_listed).then(|| {
+            "it carries a trunk of Ethernet pseudowires, which uses the fast path only on a node without a cluster, and only if \
+             the trunk is a NIC or bond that [tun] fast_path lists"
+                .to_owned()
+        })
+    }
+
+    /// Lets the XDP program forward the frames of a trunk.
+    ///
+    /// # Errors
+    /// The reason why the trunk cannot be used. The caller must then close it.
+    pub fn open(&mut self, card: &Link, links: &[Link]) -> Result<(), String> {
+        let number = self.names.iter().position(|name| *name == card.name);
+        let usable = self.usable.iter().find(|usable| usable.interface == card.index);
+        let (number, usable) = number
+            .zip(usable)
+            .ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
+        let ears = nic_selection::ears(card, links);
+        // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
+        if ears
+            .iter()
+            .chain([&card.index])
+            .any(|ear| driver_features::strips_tags(*ear) != Some(false))
+        {
+            return Err(format!(
+                "the NIC hides VLAN tags from the XDP program; run: ethtool -K {} rxvlan off rx-vlan-stag-hw-parse off",
+                card.name
+            ));
+        }
+        let wanted = (
+            [number as u32, card.index, card.mtu, usable.is_whole.into()],
+            ears,
+        );
+        if self.open.get(&card.index) == Some(&wanted) {
+            return Ok(());
+        }
+        self.close(card.index);
+        let (entry, ears) = self.open.entry(card.index).or_insert(wanted);
+        self.trunks.set(entry[0], *entry, 0).map_err(in_words)?;
+        ears.iter()
+            .try_for_each(|ear| self.trunk_of.insert(ear, entry[0], 0))
+            .map_err(in_words)
+    }
+
+    /// Whether the program forwards the frames of this NIC.
+    pub fn is_open(&self, card: u32) -> bool {
+        self.open.contains_key(&card)
+    }
+
+    /// Sends this NIC's frames to the slow path.
+    pub fn close(&mut self, card: u32) {
+        let Some((entry, ears)) = self.open.remove(&card) else {
+            return;
+        };
+        // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
+        // gone.
+        let _ = self.trunks.set(entry[0], [0; 4], 0);
+        ears.iter().for_each(|ear| _ = self.trunk_of.remove(ear));
+    }
+}
+
+/// Whether one of the trunks is this NIC, or an interface on top of it.
+pub fn is_carried_by(card: &Link, trunks: &[String], links: &[Link]) -> bool {
+    // The interface below a veth is its peer.
+    let below = |link: &&Link| {
+        links
+            .iter()
+            .find(|below| link.kind != "veth" && Some(below.index) == link.below)
+    };
+    let stack = |trunk| std::iter::successors(Some(trunk), below).take(links.len());
+    links
+        .iter()
+        .filter(|link| trunks.contains(&link.name))
+        .flat_map(stack)
+        .any(|link| link.index == card.index)
+}

@@ -1,0 +1,615 @@
+//! Validates an SCCRQ and builds the new tunnel's first row (RFC 2661 §7.2.1, state idle).
+//!
+//! This step does no I/O, and runs after [`super`] and duplicate detection. The row already
+//! contains the SCCRP. When the session table has accepted the row, a tunnel actor starts from it and sends
+//! the SCCRP.
+
+use std::net::SocketAddr;
+
+use holdfast_cluster::records::TunnelRow;
+use holdfast_protocol::avp::{Context, ResultCode};
+use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::iana::{error_code, stop_result};
+use holdfast_protocol::message::{Message, Sccrq};
+use holdfast_protocol::v3::{self, DigestError, Opening, Secrets};
+use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
+
+use crate::{Now, rows};
+
+/// The configured settings that decide whether a LAC's SCCRQ is accepted.
+#[derive(Clone, Debug)]
+pub struct LacProfile {
+    /// The profile's name in the configuration.
+    pub name: String,
+    /// Whether the LAC may open a tunnel.
+    pub allowed: bool,
+    /// The shared secret.
+    pub secret: Option<Secret>,
+    /// Whether unknown mandatory vendor AVPs are tolerated.
+    pub permissive: bool,
+    /// Whether the LAC may use L2TPv2.
+    pub allows_v2: bool,
+    /// Whether the LAC may use L2TPv3.
+    pub allows_v3: bool,
+    /// Whether the LAC must authenticate every message with a digest, which requires L2TPv3.
+    pub requires_digest: bool,
+    /// The secret that `secret` is replacing, for L2TPv3.
+    pub previous_secret: Option<Secret>,
+}
+
+impl LacProfile {
+    fn secrets(&self) -> Secrets {
+        Secrets {
+            current: self.secret.clone(),
+            previous: self.previous_secret.clone(),
+        }
+    }
+}
+
+/// A well-formed SCCRQ from a LAC that may open a tunnel.
+#[derive(Debug)]
+pub struct Candidate {
+    pub sccrq: Sccrq,
+    /// The profile of the LAC that sent the SCCRQ.
+    pub profile: LacProfile,
+    /// Hash of the datagram. It distinguishes a retransmission from the SCCRQ of a restarted LAC.
+    pub hash: u64,
+    /// Set if the SCCRQ is answered in L2TPv3.
+    pub v3: Option<Box<v3::Request>>,
+    /// Whether the SCCRQ has the ECN Capability AVP. The SCCRP includes the AVP only in that case.
+    pub offers_ecn: bool,
+}
+
+impl Candidate {
+    /// The tunnel ID that the LAC has assigned.
+    pub fn peer_id(&self) -> u32 {
+        self.v3
+            .as_ref()
+            .map_or(self.sccrq.assigned_tunnel_id.get().into(), |request| {
+                request.peer_id()
+            })
+    }
+
+    /// Builds the StopCCN that refuses this SCCRQ. `local` can be any local tunnel ID.
+    pub fn refusal(&self, local: TunnelId, result: ResultCode) -> Refusal {
+        match &self.v3 {
+            Some(request) => request.refuse(local, &self.profile.secrets(), result),
+            None => Refusal::new(local, self.sccrq.assigned_tunnel_id, result),
+        }
+    }
+}
+
+/// A control message with tunnel ID 0.
+#[derive(Debug)]
+pub enum First {
+    /// An SCCRQ from an allowed LAC.
+    Request(Box<Candidate>),
+    /// A StopCCN from a LAC that has not learnt our tunnel ID yet. Contains the ID that the LAC assigned
+    /// (S-26).
+    Stop(u32),
+}
+
+/// Why an SCCRQ was rejected.
+#[derive(Debug)]
+pub enum Rejection {
+    /// The message is dropped, because a reply is impossible or not allowed.
+    Drop(&'static str),
+    /// No profile allows this LAC.
+    NotAllowed {
+        /// The Host Name that the LAC sent.
+        host_name: Vec<u8>,
+        /// The StopCCN to send.
+        refusal: Refusal,
+    },
+    /// The message is invalid, or the two sides are incompatible. Contains the StopCCN to send.
+    Refused(Refusal),
+    /// The L2TPv3 digest does not match the LAC's secret, so no reply is sent.
+    Unauthentic {
+        /// The Host Name that the LAC sent.
+        host_name: Vec<u8>,
+        /// Why the digest check failed.
+        error: DigestError,
+    },
+}
+
+/// Parses and validates a message with tunnel ID 0. `local` is any local tunnel ID, for use in a StopCCN.
+/// `profile` looks up the LAC by host name.
+///
+/// # Errors
+/// The message is rejected. The error contains the reply, if there is one.
+pub fn read(
+    datagram: &[u8],
+    local: TunnelId,
+    profile: impl Fn(&[u8]) -> Option<LacProfile>,
+) -> Result<First, Rejection> {
+    if let Some(opening) = Opening::of(datagram) {
+        let known = opening.host_name().and_then(|name| profile(&name));
+        if !opening.allows_fallback() || known.as_ref().is_some_and(|profile| profile.allows_v3) {
+            return read_v3(&opening, datagram, local, known);
+        }
+    }
+    let Ok(Packet::Control(packet)) = header::decode(datagram) else {
+        return Err(Rejection::Drop("not a control message"));
+    };
+    if packet.is_zlb() {
+        return Err(Rejection::Drop("ZLB with tunnel ID 0"));
+    }
+    // Two passes: the secret that unhides AVPs is found by the host name, which is never hidden.
+    let known = Sccrq::peek_host_name(packet.body).and_then(profile);
+    let context = Context {
+        secret: known.as_ref().and_then(|profile| profile.secret.as_ref()),
+        permissive: known.as_ref().is_some_and(|profile| profile.permissive),
+    };
+    let sccrq = match Message::decode(packet.body, &context) {
+        // The SCCRQ is the first message of the control channel, so no Ns other than 0 could be acknowledged.
+        Ok(Message::Sccrq(_)) if packet.header.ns != 0 => {
+            return Err(Rejection::Drop("SCCRQ whose Ns is not 0"));
+        }
+        Ok(Message::Sccrq(sccrq)) => sccrq,
+        Ok(Message::StopCcn(stop)) => {
+            let named = stop.assigned_tunnel_id.map(|id| First::Stop(id.get().into()));
+            return named.ok_or(Rejection::Drop("StopCCN without an Assigned Tunnel ID"));
+        }
+        Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
+        Err(fault) => {
+            let refusal = Refusal::of_fault(local, &fault);
+            return Err(refusal.map_or(
+                Rejection::Drop("malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret"),
+                Rejection::Refused,
+            ));
+        }
+    };
+    match known.filter(|profile| profile.allowed) {
+        Some(profile) if !profile.allows_v2 => Err(Rejection::Refused(Refusal::new(
+            local,
+            sccrq.assigned_tunnel_id,
+            other_version(3),
+        ))),
+        Some(profile) => Ok(First::Request(Box::new(Candidate {
+            v3: None,
+            sccrq,
+            profile,
+            hash: hash(datagram),
+            offers_ecn: Connection::offers_ecn(datagram),
+        }))),
+        None => Err(Rejection::NotAllowed {
+            refusal: Refusal::new(local, sccrq.assigned_tunnel_id, unknown_lac()),
+            host_name: sccrq.host_name,
+        }),
+    }
+}
+
+fn read_v3(
+    opening: &Opening<'_>,
+    datagram: &[u8],
+    local: TunnelId,
+    known: Option<LacProfile>,
+) -> Result<First, Rejection> {
+    const UNREADABLE: Rejection =
+        Rejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
+    let secrets = known.as_ref().map(LacProfile::secrets).unwrap_or_default();
+    let host_name = opening.host_name().unwrap_or_default();
+    let read = opening.read(
+        local,
+        &secrets,
+        known.as_ref().is_some_and(|profile| profile.permissive),
+    );
+    // A digest made with the secret would let an unauthenticated sender guess the secret offline.
+    let signer = if matches!(read, Err(v3::Rejection::Digest(_))) {
+        Secrets::default()
+    } else {
+        secrets
+    };
+    let refuse = |result| opening.refuse(local, &signer, result).ok_or(UNREADABLE);
+    match (read, known.filter(|profile| profile.allowed)) {
+        (Ok(v3::First::Stop(id)), _) => Ok(First::Stop(id)),
+        (_, None) => Err(Rejection::NotAllowed {
+            refusal: refuse(unknown_lac())?,
+            host_name,
+        }),
+        (_, Some(profile)) if !profile.allows_v3 => Err(Rejection::Refused(refuse(other_version(2))?)),
+        (Ok(v3::First::Request(request)), Some(profile))
+            if profile.requires_digest && !request.is_authenticated() =>
+        {
+            let text = "message digest authentication is required";
+            Err(Rejection::Refused(refuse(ResultCode::with_error(
+                stop_result::NOT_AUTHORIZED,
+                error_code::NONE,
+                text,
+            ))?))
+        }
+        (Ok(v3::First::Request(request)), Some(profile)) => {
+            let sccrq = request.sccrq.clone();
+            Ok(First::Request(Box::new(Candidate {
+                sccrq,
+                profile,
+                hash: hash(datagram),
+                v3: Some(request),
+                offers_ecn: Connection::offers_ecn(datagram),
+            })))
+        }
+        (Err(v3::Rejection::Digest(error)), _) => Err(Rejection::Unauthentic { host_name, error }),
+        (Err(v3::Rejection::Refused(refusal)), _) => Err(Rejection::Refused(refusal)),
+        _ => Err(UNREADABLE),
+    }
+}
+
+fn unknown_lac() -> ResultCode {
+    ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "unknown LAC")
+}
+
+fn other_version(allowed: u16) -> ResultCode {
+    ResultCode::with_error(
+        stop_result::VERSION_UNSUPPORTED,
+        allowed,
+        format!("only L2TPv{allowed} is allowed for this LAC"),
+    )
+}
+
+/// Builds the first row of the tunnel `local`, including the SCCRP. `fresh` is used only in L2TPv3.
+///
+/// # Errors
+/// The SCCRQ is refused. The error contains the StopCCN to send.
+pub fn first_row(
+    now: Now,
+    settings: Settings,
+    (local, fresh): (TunnelId, v3::Local),
+    candidate: &Candidate,
+    from: SocketAddr,
+    to: SocketAddr,
+) -> Result<TunnelRow, Rejection> {
+    let previous = candidate.profile.previous_secret.clone();
+    let connection = match &candidate.v3 {
+        Some(request) => Connection::respond_v3(settings, previous, now.monotonic, (local, fresh), request),
+        None => Connection::respond(settings, now.monotonic, local, &candidate.sccrq),
+    };
+    let mut connection = connection.map_err(Rejection::Refused)?;
+    if candidate.offers_ecn {
+        connection.offer_ecn();
+    }
+    let mut row = TunnelRow {
+        local: Some(to.into()),
+        peer: Some(from.into()),
+        profile: candidate.profile.name.clone(),
+        ..rows::first_tunnel_row(&connection, now)
+    };
+    row.set_request_hash(candidate.hash);
+    Ok(row)
+}
+
+/// Why a valid SCCRQ is refused (S-83).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoRoom {
+    /// A limit is reached. The text names the limit.
+    Limit(&'static str),
+    /// The node accepts no new tunnels, so the LAC should try another LNS.
+    Draining,
+}
+
+/// Builds the StopCCN that refuses a valid SCCRQ for lack of capacity.
+pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
+    let (code, text) = match why {
+        NoRoom::Limit(text) => (error_code::NO_RESOURCES, text),
+        NoRoom::Draining => (error_code::TRY_ANOTHER, "shutting down"),
+    };
+    let result = ResultCode::with_error(stop_result::GENERAL_ERROR, code, text);
+    candidate.refusal(local, result)
+}
+
+/// Computes the 64-bit FNV-1a hash. The function must not change, because other releases and nodes read the
+/// hash from the row. An attacker gains nothing from a collision, because a duplicate SCCRQ is only
+/// acknowledged.
+pub(crate) fn hash(octets: &[u8]) -> u64 {
+    octets.iter().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
+        (hash ^ u64::from(*octet)).wrapping_mul(0x0000_0100_0000_01b3)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_protocol::header::ControlHeader;
+    use holdfast_protocol::message::StopCcn;
+    use std::time::Duration;
+
+    const LNS: &str = "192.0.2.1:1701";
+    const LAC: &str = "198.51.100.7:1701";
+    const FRESH: v3::Local = v3::Local {
+        router_id: 1,
+        id_suffix: 2,
+        nonce: [3; 16],
+    };
+
+    fn id(id: u16) -> TunnelId {
+        TunnelId::new(id).expect("not zero")
+    }
+
+    /// Builds an SCCRQ with the Assigned Tunnel ID `assigned`.
+    fn sccrq(assigned: u16, settings: Settings) -> Vec<u8> {
+        let mut lac = Connection::initiate(settings, Duration::ZERO, id(assigned));
+        lac.accept(Duration::ZERO, lac.progress());
+        lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+    }
+
+    fn known(secret: Option<Secret>) -> impl Fn(&[u8]) -> Option<LacProfile> {
+        move |_| {
+            Some(LacProfile {
+                name: "lac".into(),
+                allowed: true,
+                secret: secret.clone(),
+                permissive: false,
+                allows_v2: true,
+                allows_v3: false,
+                requires_digest: false,
+                previous_secret: None,
+            })
+        }
+    }
+
+    fn request(datagram: &[u8]) -> Candidate {
+        match read(datagram, id(9), known(None)) {
+            Ok(First::Request(candidate)) => *candidate,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn row(local: u16, candidate: &Candidate, from: &str) -> TunnelRow {
+        let address = |text: &str| text.parse().expect("an address");
+        let now = Now::default();
+        first_row(
+            now,
+            Settings::default(),
+            (id(local), FRESH),
+            candidate,
+            address(from),
+            address(LNS),
+        )
+        .expect("acceptable")
+    }
+
+    #[test]
+    fn the_sccrp_has_the_ecn_capability_only_if_the_sccrq_has_it() {
+        let offer = v3::Offer {
+            digest: Some(v3::Algorithm::Sha1),
+            fallback: false,
+        };
+        let settings = || Settings {
+            secret: Some(Secret::new("s")),
+            challenge: Some([7; 16]),
+            ..Settings::default()
+        };
+        let profile = |name: &[u8]| {
+            known(Some(Secret::new("s")))(name).map(|it| LacProfile {
+                allows_v3: true,
+                ..it
+            })
+        };
+        for (is_v3, offers) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut lac = match is_v3 {
+                true => Connection::initiate_v3(settings(), Duration::ZERO, (id(7), FRESH), offer),
+                false => Connection::initiate(settings(), Duration::ZERO, id(7)),
+            };
+            (0..2).filter(|_| offers).for_each(|_| lac.offer_ecn());
+            lac.accept(Duration::ZERO, lac.progress());
+            let sccrq = lac.poll_transmit(Duration::ZERO).expect("an SCCRQ");
+            // Length 6, no M bit, attribute 103.
+            let count = |message: &[u8]| {
+                message
+                    .windows(6)
+                    .filter(|avp| *avp == [0, 6, 0, 0, 0, 103])
+                    .count()
+            };
+            let Ok(First::Request(candidate)) = read(&sccrq, id(9), profile) else {
+                panic!("the SCCRQ is valid, and so is its digest");
+            };
+            let (from, to) = (LAC.parse().expect("an address"), LNS.parse().expect("an address"));
+            let row = first_row(Now::default(), settings(), (id(9), FRESH), &candidate, from, to)
+                .expect("acceptable");
+            let stored = row.unacknowledged[0].octets.clone();
+            assert_eq!(
+                [count(&sccrq), count(&stored)],
+                [usize::from(offers); 2],
+                "version 3: {is_v3}"
+            );
+        }
+    }
+
+    #[test]
+    fn v_07_the_profile_decides_the_version() {
+        let offer = |fallback| {
+            let offer = v3::Offer {
+                digest: None,
+                fallback,
+            };
+            let mut lac = Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), FRESH), offer);
+            lac.accept(Duration::ZERO, lac.progress());
+            lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+        };
+        let version = |datagram: &[u8], (allows_v2, allows_v3)| {
+            let profile = |name: &[u8]| {
+                known(None)(name).map(|profile| LacProfile {
+                    allows_v2,
+                    allows_v3,
+                    ..profile
+                })
+            };
+            match read(datagram, id(9), profile) {
+                Ok(First::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
+                Err(Rejection::Refused(refusal)) => Err(refusal.result.result),
+                other => panic!("{other:?}"),
+            }
+        };
+        let (profiles, refused) = (
+            [(true, false), (true, true), (false, true)],
+            Err(stop_result::VERSION_UNSUPPORTED),
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&sccrq(7, Settings::default()), allowed)),
+            [Ok(2), Ok(2), refused]
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&offer(true), allowed)),
+            [Ok(2), Ok(3), Ok(3)]
+        );
+        assert_eq!(
+            profiles.map(|allowed| version(&offer(false), allowed)),
+            [refused, Ok(3), Ok(3)]
+        );
+    }
+
+    fn v3_sccrq(secret: &str, digest: Option<v3::Algorithm>) -> Vec<u8> {
+        let settings = Settings {
+            secret: Some(Secret::new(secret)),
+            challenge: Some([7; 16]),
+            ..Settings::default()
+        };
+        let mut lac = Connection::initiate_v3(
+            settings,
+            Duration::ZERO,
+            (id(7), FRESH),
+            v3::Offer {
+                digest,
+                fallback: false,
+            },
+        );
+        lac.accept(Duration::ZERO, lac.progress());
+        lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+    }
+
+    #[test]
+    fn a_profile_can_refuse_the_challenge_in_place_of_digests() {
+        let strict = |name: &[u8]| {
+            known(Some(Secret::new("s")))(name).map(|profile| LacProfile {
+                allows_v3: true,
+                requires_digest: true,
+                ..profile
+            })
+        };
+        assert!(matches!(
+            read(&v3_sccrq("s", Some(v3::Algorithm::Md5)), id(9), strict),
+            Ok(First::Request(_))
+        ));
+        assert!(matches!(
+            read(&v3_sccrq("s", None), id(9), strict),
+            Err(Rejection::Refused(_))
+        ));
+    }
+
+    #[test]
+    fn a_stranger_gets_no_digest_that_depends_on_the_secret() {
+        let refusal = |secret: &str| match read(
+            &v3_sccrq("guess", Some(v3::Algorithm::Md5)),
+            id(9),
+            known(Some(Secret::new(secret))),
+        ) {
+            Err(Rejection::Refused(refusal)) => refusal.octets,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(refusal("one"), refusal("two"));
+        assert_ne!(refusal("one"), refusal("guess"));
+    }
+
+    #[test]
+    fn the_first_row_holds_the_sccrp() {
+        let row = row(0x2002, &request(&sccrq(0x1001, Settings::default())), LAC);
+        assert_eq!((row.ns, row.nr), (1, 1));
+        assert_eq!(row.unacknowledged.len(), 1);
+        assert_eq!((row.tunnel_id, row.peer_tunnel_id), (0x2002, 0x1001));
+        assert_eq!(row.deadline_ms, 10_000, "half-open for ten seconds");
+    }
+
+    #[test]
+    fn s_12_s_13_another_id_or_another_port_is_another_tunnel() {
+        let (first, second) = (
+            sccrq(0x1001, Settings::default()),
+            sccrq(0x1002, Settings::default()),
+        );
+        let (first, second) = (request(&first), request(&second));
+        assert_ne!(first.hash, second.hash);
+        let rows = [
+            row(1, &first, LAC),
+            row(2, &second, LAC),
+            row(3, &first, "198.51.100.7:40000"),
+        ];
+        let keys: std::collections::BTreeSet<_> = rows
+            .iter()
+            .map(|row| {
+                (
+                    row.peer.as_ref().and_then(|peer| peer.to_std()),
+                    row.peer_tunnel_id,
+                )
+            })
+            .collect();
+        assert_eq!(keys.len(), 3);
+    }
+
+    #[test]
+    fn s_19_a_challenge_that_no_secret_answers_is_refused_before_anything_is_proposed() {
+        let lac = Settings {
+            secret: Some(Secret::new(b"secret")),
+            challenge: Some([7; 16]),
+            ..Settings::default()
+        };
+        let candidate = request(&sccrq(0x1001, lac));
+        let address = |text: &str| text.parse().expect("an address");
+        let refused = first_row(
+            Now::default(),
+            Settings::default(),
+            (id(1), FRESH),
+            &candidate,
+            address(LAC),
+            address(LNS),
+        );
+        let Err(Rejection::Refused(refusal)) = refused else {
+            panic!("{refused:?}");
+        };
+        assert_eq!(refusal.result.result, stop_result::NOT_AUTHORIZED);
+    }
+
+    #[test]
+    fn s_83_a_draining_node_sends_tunnels_elsewhere() {
+        let candidate = request(&sccrq(0x1001, Settings::default()));
+        let error = |why| refuse(id(1), &candidate, why).result.error;
+        assert_eq!(error(NoRoom::Draining), Some(error_code::TRY_ANOTHER));
+        assert_eq!(error(NoRoom::Limit("full")), Some(error_code::NO_RESOURCES));
+    }
+
+    #[test]
+    fn an_sccrq_with_another_ns_than_0_is_dropped() {
+        let mut datagram = sccrq(0x1001, Settings::default());
+        datagram[8..10].copy_from_slice(&5u16.to_be_bytes());
+        let read = read(&datagram, id(9), known(None));
+        assert!(matches!(read, Err(Rejection::Drop(_))), "{read:?}");
+    }
+
+    #[test]
+    fn a_lac_without_profile_is_refused_by_name_and_a_zlb_is_dropped() {
+        let read_for = |datagram: &[u8]| read(datagram, id(9), |_| None);
+        let unknown = read_for(&sccrq(0x1001, Settings::default()));
+        assert!(
+            matches!(unknown, Err(Rejection::NotAllowed { .. })),
+            "{unknown:?}"
+        );
+        let zlb = [0xc8, 0x02, 0, 12, 0, 0, 0, 0, 0, 1, 0, 0];
+        assert!(matches!(read_for(&zlb), Err(Rejection::Drop(_))));
+    }
+
+    #[test]
+    fn s_26_a_stopccn_without_tunnel_id_names_the_lacs_own() {
+        let stop = |assigned| {
+            let stop = StopCcn {
+                assigned_tunnel_id: assigned,
+                result: ResultCode::new(stop_result::GENERAL_REQUEST),
+            };
+            let header = ControlHeader {
+                tunnel: None,
+                session: None,
+                ns: 1,
+                nr: 0,
+            };
+            read(&Message::StopCcn(stop).encode(header, None), id(9), known(None))
+        };
+        assert!(matches!(stop(Some(id(0x1001))), Ok(First::Stop(peer)) if peer == 0x1001));
+        assert!(matches!(stop(None), Err(Rejection::Drop(_))));
+    }
+}

@@ -1,0 +1,281 @@
+//! Tracks the health of the remote LNSs that this process dials: which are unresponsive or refuse tunnels,
+//! which is next in the round robin, and which tunnels still accept calls.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdfast_cluster::records::Reason;
+use holdfast_protocol::{Secret, TunnelId};
+
+use crate::dialling::dns_cache::Names;
+use crate::subscriber_profile::Priority;
+
+/// How long an LNS that did not answer is tried last.
+const TRIED_LAST: Duration = Duration::from_secs(30);
+/// A proposed tunnel that is not in the session table after this time never will be.
+const OPENING: Duration = Duration::from_secs(1);
+/// How long an LNS is not dialled after it has refused a tunnel.
+const FIRST_HOLD_DOWN: Duration = Duration::from_secs(5);
+/// The hold-down after each further refusal. It is short enough that calls succeed within 15 s once the LNS
+/// accepts tunnels again.
+const HOLD_DOWN: Duration = Duration::from_secs(10);
+/// If an LNS closes a tunnel within this time and has answered no call, the tunnel is treated as refused. The
+/// LNS can check our secret only in the SCCCN, when the tunnel is already established on this side.
+const YOUNG: Duration = Duration::from_secs(15);
+/// Maximum entries in each map. The oldest entry is evicted.
+const ENTRIES_MAX: usize = 4_096;
+
+/// The secret shared with an LNS, and the host name that we send to it.
+pub type Offer = (Option<Secret>, Option<String>);
+
+/// What sessions must have in common to share a tunnel.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Destination {
+    name: String,
+    address: SocketAddr,
+    /// A hash of the [`Offer`].
+    credentials: u64,
+}
+
+impl Destination {
+    /// `name` is that of a `[[forward]]` or `[[site]]`, or is made from a Tunnel-Assignment-ID.
+    pub fn new(name: &str, address: SocketAddr, (secret, host_name): &Offer) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (secret.as_ref().map(Secret::expose), host_name).hash(&mut hasher);
+        Self {
+            name: name.to_owned(),
+            address,
+            credentials: hasher.finish(),
+        }
+    }
+}
+
+/// The health of remote LNSs and their tunnels, shared by all shards.
+#[derive(Debug, Default)]
+pub struct Endpoints {
+    /// The addresses of endpoints that are DNS names.
+    pub names: Names,
+    /// When each LNS last failed to respond.
+    silent: BTreeMap<SocketAddr, Duration>,
+    /// The value of `choices` when each LNS was last the first choice.
+    chosen: BTreeMap<SocketAddr, u64>,
+    choices: u64,
+    /// The end and the reason of each destination's hold-down.
+    refused: BTreeMap<Destination, (Duration, Reason)>,
+    /// The tunnel that was most recently proposed for each destination, and when.
+    opening: BTreeMap<Destination, (Duration, TunnelId)>,
+    /// Tunnels that this process has opened. The tunnel ID space bounds the map.
+    opened: BTreeMap<TunnelId, Opened>,
+    /// When each tunnel stops getting new calls, unless its peer answers first.
+    stalls_at: BTreeMap<TunnelId, Duration>,
+}
+
+#[derive(Debug)]
+struct Opened {
+    destination: Destination,
+    offer: Offer,
+    at: Duration,
+    has_answered_a_call: bool,
+}
+
+impl Endpoints {
+    /// Sorts LNSs into the order in which a session tries them: by priority, and round robin within a
+    /// priority. Recently unresponsive LNSs come last, ordered by the time of their failure. `place` returns
+    /// an LNS's priority and address, with no address for an unresolved name.
+    pub fn sort<T>(
+        &mut self,
+        now: Duration,
+        lnss: &mut [T],
+        place: impl Fn(&T) -> (Priority, Option<SocketAddr>),
+    ) {
+        lnss.sort_by_key(|lns| {
+            let (priority, address) = place(lns);
+            let silent = address.and_then(|address| self.silent.get(&address).copied());
+            let chosen = address.and_then(|address| self.chosen.get(&address).copied());
+            (silent.filter(|since| *since + TRIED_LAST > now), priority, chosen)
+        });
+        if let Some(first) = lnss.first().and_then(|lns| place(lns).1) {
+            self.choices += 1;
+            insert_bounded(&mut self.chosen, first, self.choices, |choice| *choice);
+        }
+    }
+
+    /// Returns the reason for the LNS's last refusal, if the destination is still in hold-down.
+    pub fn refusal(&self, now: Duration, destination: &Destination) -> Option<&Reason> {
+        let (until, reason) = self.refused.get(destination)?;
+        (now < *until).then_some(reason)
+    }
+
+    /// The tunnel that was just proposed for this destination. Sessions wait for it instead of opening one each.
+    pub fn opening(&self, now: Duration, destination: &Destination) -> Option<TunnelId> {
+        let (since, tunnel) = self.opening.get(destination)?;
+        (now < *since + OPENING).then_some(*tunnel)
+    }
+
+    /// Records that a tunnel is being proposed.
+    pub fn note_opening(&mut self, now: Duration, tunnel: TunnelId, destination: Destination, offer: Offer) {
+        self.opening.retain(|_, (since, _)| now < *since + OPENING);
+        self.opening.insert(destination.clone(), (now, tunnel));
+        self.stalls_at.remove(&tunnel);
+        let opened = Opened {
+            destination,
+            offer,
+            at: now,
+            has_answered_a_call: false,
+        };
+        self.opened.insert(tunnel, opened);
+    }
+
+    /// The credentials with which this process opened a tunnel of this name. The session table holds no secrets.
+    pub fn offer_of(&self, tunnel: TunnelId, name: &str) -> Option<Offer> {
+        let opened = self.opened.get(&tunnel)?;
+        (opened.destination.name == name).then(|| opened.offer.clone())
+    }
+
+    /// Whether this process opened the tunnel for exactly this destination.
+    pub fn was_opened_for(&self, tunnel: TunnelId, destination: &Destination) -> bool {
+        let opened = self.opened.get(&tunnel);
+        opened.is_some_and(|opened| opened.destination == *destination)
+    }
+
+    /// See [`crate::tunnel::Tunnel::stalls_at`].
+    pub fn set_stalls_at(&mut self, tunnel: TunnelId, at: Option<Duration>) {
+        match at {
+            Some(at) => self.stalls_at.insert(tunnel, at),
+            None => self.stalls_at.remove(&tunnel),
+        };
+    }
+
+    /// Whether the peer seems to have forgotten the tunnel.
+    pub fn is_stalled(&self, now: Duration, tunnel: TunnelId) -> bool {
+        self.stalls_at.get(&tunnel).is_some_and(|at| *at <= now)
+    }
+
+    /// Records that the LNS at this address is unresponsive.
+    pub fn note_silent(&mut self, now: Duration, address: SocketAddr) {
+        insert_bounded(&mut self.silent, address, now, |since| *since);
+    }
+
+    /// Records that the LNS has accepted or refused a call in this tunnel, which proves that the tunnel
+    /// works.
+    pub fn note_answer(&mut self, tunnel: TunnelId, destination: &Destination) {
+        self.silent.remove(&destination.address);
+        self.refused.remove(destination);
+        if let Some(opened) = self.opened.get_mut(&tunnel) {
+            opened.has_answered_a_call = true;
+        }
+    }
+
+    /// Records that a tunnel is down. `refusal` is the reason, if the LNS closed the tunnel or failed
+    /// authentication.
+    pub fn note_closed(&mut self, now: Duration, tunnel: TunnelId, refusal: Option<Reason>) {
+        self.stalls_at.remove(&tunnel);
+        let opened = self.opened.remove(&tunnel);
+        let unused = opened.filter(|opened| !opened.has_answered_a_call && now <= opened.at + YOUNG);
+        if let Some((Opened { destination, .. }, reason)) = unused.zip(refusal) {
+            let hold = match self.refused.contains_key(&destination) {
+                true => HOLD_DOWN,
+                false => FIRST_HOLD_DOWN,
+            };
+            insert_bounded(&mut self.refused, destination, (now + hold, reason), |held| {
+                held.0
+            });
+        }
+    }
+}
+
+/// Inserts an entry. If the map is full, first evicts the entry with the lowest `age`.
+fn insert_bounded<K: Ord + Clone, V, A: Ord>(table: &mut BTreeMap<K, V>, key: K, value: V, age: fn(&V) -> A) {
+    if table.len() >= ENTRIES_MAX && !table.contains_key(&key) {
+        let oldest = table.iter().min_by_key(|(_, value)| age(value));
+        if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+            table.remove(&oldest);
+        }
+    }
+    table.insert(key, value);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TUNNEL: TunnelId = TunnelId::new(7).expect("not zero");
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn address(last: u8) -> SocketAddr {
+        ([192, 0, 2, last], 1701).into()
+    }
+
+    fn destination(last: u8, secret: &str) -> Destination {
+        Destination::new("shop", address(last), &(Some(Secret::new(secret)), None))
+    }
+
+    /// `lnss` are pairs of a preference and the last byte of an address.
+    fn order(endpoints: &mut Endpoints, seconds: u64, lnss: &[(u32, u8)]) -> Vec<u8> {
+        let mut lnss = lnss.to_vec();
+        endpoints.sort(at(seconds), &mut lnss, |&(preference, last)| {
+            (Priority { preference, group: 0 }, Some(address(last)))
+        });
+        lnss.into_iter().map(|(_, last)| last).collect()
+    }
+
+    #[test]
+    fn a_silent_lns_is_tried_last_for_a_while() {
+        let (mut endpoints, lnss) = (Endpoints::default(), [(1, 1), (2, 2), (3, 3)]);
+        assert_eq!(order(&mut endpoints, 0, &lnss), [1, 2, 3]);
+        endpoints.note_silent(at(10), address(2));
+        endpoints.note_silent(at(20), address(1));
+        assert_eq!(order(&mut endpoints, 21, &lnss), [3, 2, 1]);
+        assert_eq!(order(&mut endpoints, 41, &lnss), [2, 3, 1]);
+        endpoints.note_answer(TUNNEL, &destination(1, "s"));
+        assert_eq!(order(&mut endpoints, 21, &lnss), [1, 3, 2]);
+    }
+
+    #[test]
+    fn lnss_of_equal_priority_take_turns_whatever_other_realms_do() {
+        let mut endpoints = Endpoints::default();
+        let mut first = || {
+            order(&mut endpoints, 0, &[(1, 8), (1, 9)]);
+            order(&mut endpoints, 0, &[(5, 1), (5, 2), (6, 3)])[0]
+        };
+        assert_eq!([first(), first(), first(), first()], [1, 2, 1, 2]);
+    }
+
+    #[test]
+    fn a_refused_tunnel_holds_down_only_the_same_credentials() {
+        let (mut endpoints, wrong) = (Endpoints::default(), destination(1, "wrong"));
+        for (now, until) in [(0, 5), (5, 15), (15, 25)] {
+            endpoints.note_opening(at(now), TUNNEL, wrong.clone(), Offer::default());
+            endpoints.note_closed(at(now), TUNNEL, Some(Reason::default()));
+            assert!(endpoints.refusal(at(until - 1), &wrong).is_some());
+            assert!(endpoints.refusal(at(until), &wrong).is_none());
+            assert!(endpoints.refusal(at(now), &destination(1, "right")).is_none());
+        }
+    }
+
+    #[test]
+    fn an_lns_that_closes_a_used_or_an_old_tunnel_is_dialled_again_at_once() {
+        let (mut endpoints, lns) = (Endpoints::default(), destination(1, "s"));
+        endpoints.note_opening(at(0), TUNNEL, lns.clone(), Offer::default());
+        endpoints.note_answer(TUNNEL, &lns);
+        endpoints.note_closed(at(1), TUNNEL, Some(Reason::default()));
+        assert!(endpoints.refusal(at(1), &lns).is_none());
+        endpoints.note_opening(at(1), TUNNEL, lns.clone(), Offer::default());
+        endpoints.note_closed(at(60), TUNNEL, Some(Reason::default()));
+        assert!(endpoints.refusal(at(60), &lns).is_none());
+    }
+
+    #[test]
+    fn the_tables_are_bounded() {
+        let mut endpoints = Endpoints::default();
+        for port in 1..=ENTRIES_MAX as u16 + 10 {
+            endpoints.note_silent(Duration::from_millis(port.into()), ([192, 0, 2, 1], port).into());
+        }
+        assert_eq!(endpoints.silent.len(), ENTRIES_MAX);
+    }
+}

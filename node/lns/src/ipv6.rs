@@ -1,0 +1,178 @@
+//! Router Advertisements and DHCPv6 for a subscriber whose IPV6CP is open.
+//!
+//! ```text
+//!   0x0057 frame of the subscriber --> packet --> Router Solicitation --> ra    --> frame
+//!                                             `-> DHCPv6              --> dhcp6 --> frame
+//!   timer ------------------------------------------------------------> ra    --> frame
+//! ```
+//!
+//! All message contents (prefixes, DNS servers, interface identifiers) come from the session's row, so
+//! another node continues seamlessly after a failover. The only local state is the advertisement schedule.
+
+mod counter;
+mod delegation;
+pub mod dhcp6;
+mod packet;
+pub mod ra;
+
+use std::net::Ipv6Addr;
+use std::time::Duration;
+
+use holdfast_cluster::records::{PppRow, Prefix};
+use holdfast_ppp::iana::protocol;
+use holdfast_ppp::{Seed, frame};
+use ipnet::Ipv6Net;
+
+use self::dhcp6::Duid;
+use self::packet::Heard;
+use self::ra::{Advertisement, Schedule};
+use super::entropy::Entropy;
+use super::rows;
+
+pub use counter::Counter;
+pub use delegation::Delegation;
+
+/// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
+pub const MIN_MTU: u16 = 1280;
+
+/// Maximum number of DNS servers sent to a subscriber. Further servers are ignored.
+const NAME_SERVERS_MAX: usize = 8;
+
+/// Sends Router Advertisements and answers DHCPv6 for one subscriber.
+#[derive(Debug)]
+pub struct Services {
+    schedule: Schedule,
+    carried: u16,
+}
+
+/// The result of handling a packet or timeout.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// A PPP frame for the subscriber.
+    pub frame: Option<Vec<u8>>,
+    /// A counter to increment.
+    pub count: Option<Counter>,
+}
+
+impl Services {
+    /// Starts the services on a link whose IPV6CP has just opened.
+    pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
+        Self {
+            schedule: Schedule::begin(now, Entropy::new(seed)),
+            carried: u16::MAX,
+        }
+    }
+
+    /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
+    pub fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
+        Self {
+            schedule: Schedule::go_on(now, Entropy::new(seed)),
+            carried: u16::MAX,
+        }
+    }
+
+    /// Sets the size in bytes of the largest packet that this node can send to the subscriber.
+    pub fn set_carried(&mut self, octets: u16) {
+        self.carried = octets;
+    }
+
+    /// Handles an IPv6 packet addressed to the LNS. `ppp` is the session's row, and `duid` identifies this
+    /// DHCPv6 server.
+    pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Answer {
+        match packet::parse(octets) {
+            None | Some(Heard::Answer(_)) => Answer::count(Counter::Ipv6Malformed),
+            Some(Heard::RouterSolicitation) => {
+                self.schedule.solicited(now);
+                Answer::count(Counter::RouterSolicitations)
+            }
+            Some(Heard::Dhcp { from, message }) => {
+                let server = dhcp6::Server {
+                    duid,
+                    delegated: net(ppp.delegated_prefix.as_ref()),
+                    link: net(ppp.link_prefix.as_ref()),
+                    dns: &name_servers(ppp),
+                };
+                match dhcp6::answer(&server, message) {
+                    Ok(reply) => Answer {
+                        frame: Some(frame(&packet::dhcp(local(ppp), from, &reply))),
+                        count: Some(Counter::Dhcp6Answered),
+                    },
+                    Err(dhcp6::Discard::Malformed) => Answer::count(Counter::Dhcp6Malformed),
+                    Err(dhcp6::Discard::NotForUs) => Answer::count(Counter::Dhcp6Ignored),
+                }
+            }
+        }
+    }
+
+    /// Returns a Router Advertisement if one is due.
+    pub fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Answer {
+        if !self.schedule.handle_timeout(now) {
+            return Answer::default();
+        }
+        let dns = name_servers(ppp);
+        let advertisement = Advertisement {
+            prefix: net(ppp.link_prefix.as_ref()),
+            mtu: link_mtu(ppp, self.carried),
+            other: !dns.is_empty() || ppp.delegated_prefix.is_some(),
+            dns,
+        };
+        let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+        Answer {
+            frame: Some(frame(&packet::icmp(local(ppp), to, advertisement.encode()))),
+            count: Some(Counter::RouterAdvertisements),
+        }
+    }
+
+    /// Returns when [`Self::handle_timeout`] must be called next.
+    pub fn poll_timeout(&self) -> Duration {
+        self.schedule.next()
+    }
+}
+
+impl Answer {
+    fn count(counter: Counter) -> Self {
+        Self {
+            frame: None,
+            count: Some(counter),
+        }
+    }
+}
+
+/// Returns our link-local address, formed from the interface identifier that IPV6CP negotiated.
+fn local(ppp: &PppRow) -> Ipv6Addr {
+    Ipv6Addr::from(0xfe80 << 112 | u128::from(interface_id(ppp)))
+}
+
+/// Our interface identifier on the link.
+pub fn interface_id(ppp: &PppRow) -> u64 {
+    let id = ppp.ipv6cp().and_then(|row| row.local.as_slice().try_into().ok());
+    u64::from_be_bytes(id.unwrap_or_default())
+}
+
+/// Returns the largest packet size that the link carries in both directions.
+fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
+    let upstream = ppp
+        .local_mru
+        .saturating_sub(crate::rows::mppe::overhead(ppp).into());
+    u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
+}
+
+fn name_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {
+    let address = |octets: &Vec<u8>| <[u8; 16]>::try_from(octets.as_slice()).ok();
+    let all = ppp.dns6.iter().filter_map(address).map(Ipv6Addr::from);
+    all.take(NAME_SERVERS_MAX).collect()
+}
+
+/// Converts a stored prefix to an IPv6 network.
+pub fn net(prefix: Option<&Prefix>) -> Option<Ipv6Net> {
+    let prefix = prefix?;
+    let address = <[u8; 16]>::try_from(prefix.address.as_slice()).ok()?;
+    Ipv6Net::new(address.into(), u8::try_from(prefix.length).ok()?).ok()
+}
+
+fn frame(packet: &[u8]) -> Vec<u8> {
+    frame::encode(protocol::IPV6, packet)
+}
+
+#[cfg(test)]
+mod tests;

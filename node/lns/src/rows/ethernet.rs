@@ -1,0 +1,119 @@
+//! Ethernet pseudowires (RFC 4719, RFC 8159) in the rows of the session table.
+//!
+//! Such a session has no PPP and no actor of its own: its tunnel writes its row. The row still has a PPP part, which holds
+//! the name, the rates and the accounting group, so that accounting, counters and the history treat it like any session.
+
+use std::net::SocketAddr;
+
+use holdfast_cluster::overloaded::Opened;
+use holdfast_cluster::records::{
+    ControlRow, EthernetRow, Identity, PppRow, Service, SessionRow, TunnelRow, TunnelState,
+};
+use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_protocol::TunnelId;
+use holdfast_protocol::v3::Pseudowire;
+
+use crate::Now;
+
+/// The prefix of a pseudowire's name in session lists. It also prefixes the profile of an outbound tunnel for
+/// pseudowires, followed by the name of the peer's `[[lac]]`.
+pub const PREFIX: &str = "pseudowire:";
+
+/// The profile of a static pseudowire's tunnel is its name with this prefix.
+pub const STATIC_PREFIX: &str = "static:";
+
+/// The configuration of an Ethernet pseudowire.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Circuit {
+    /// The Ethernet part of the session's row.
+    pub ethernet: EthernetRow,
+    /// The rate limits.
+    pub service: Service,
+    /// The RADIUS server group for accounting; empty for none.
+    pub accounting: String,
+    /// The session to request. For a static pseudowire, all of its state.
+    pub wire: Pseudowire,
+    /// The first sequence number of a new static session. Without signalling, the peer cannot learn that the
+    /// session is new.
+    pub first_number: u64,
+    /// The length of the cookie that a signalling peer must send; see [`crate::rows::v3::mirror`].
+    pub cookie: Option<crate::rows::v3::CookieLength>,
+}
+
+impl Circuit {
+    /// Writes the settings into a session's row. Values that were fixed when the session began are preserved.
+    pub fn write(&self, row: &mut SessionRow) {
+        let mut ethernet = self.ethernet.clone();
+        if let Some(known) = row.ethernet() {
+            (ethernet.generation, ethernet.is_dialled) = (known.generation, known.is_dialled);
+        }
+        row.set_ethernet(&ethernet);
+        if ethernet.static_id.is_some() {
+            crate::rows::v3::store_pseudowire(row, &self.wire);
+        }
+        let ppp = row.ppp.get_or_insert_with(|| PppRow {
+            user: listed_as(&ethernet.name).into_bytes(),
+            // The accounting Stop must go to the same server group as the Start.
+            identity: Some(Identity {
+                accounted_user: ethernet.name.clone().into_bytes(),
+                server_group: self.accounting.clone(),
+                ..Identity::default()
+            }),
+            ..PppRow::default()
+        });
+        ppp.service = Some(self.service.clone());
+    }
+}
+
+/// A pseudowire's name in session lists, where it appears among user names.
+pub fn listed_as(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+/// Returns the trunk and VLAN that the pseudowire is attached to.
+pub fn attachment(row: &EthernetRow) -> Attachment {
+    Attachment {
+        trunk: row.trunk.as_str().into(),
+        vlan: u16::try_from(row.vlan).ok().and_then(Vlan::new),
+    }
+}
+
+/// The row of a tunnel that holds a static pseudowire. It is established from the start, and never sends a message.
+pub fn static_tunnel(
+    now: Now,
+    id: TunnelId,
+    name: &str,
+    (local, peer): (Option<SocketAddr>, SocketAddr),
+) -> TunnelRow {
+    let mut row = TunnelRow {
+        tunnel_id: id.get().into(),
+        state: TunnelState::Established.into(),
+        created_ms: now.table_ms,
+        local: local.map(Into::into),
+        peer: Some(peer.into()),
+        // The connection needs a peer's ID and a window, although it uses neither.
+        peer_tunnel_id: 1,
+        profile: format!("{STATIC_PREFIX}{name}"),
+        dialled: true,
+        ..TunnelRow::default()
+    };
+    row.set_receive_window(1);
+    let mut control = ControlRow::default();
+    control.is_static = true;
+    row.set_control(Some(control));
+    row
+}
+
+/// Whether a tunnel has no control connection.
+pub fn is_static(row: &TunnelRow) -> bool {
+    row.control().is_some_and(|control| control.is_static)
+}
+
+/// Marks the row of a connected pseudowire as open.
+pub(crate) fn open(now: Now, row: &mut SessionRow) {
+    let ppp = row.ppp.get_or_insert_default();
+    ppp.open_as_ethernet(Opened {
+        table_ms: now.table_ms,
+        elapsed_ms: now.elapsed_ms,
+    });
+}

@@ -1,0 +1,103 @@
+//! Marks a session as terminating in its row, from when it leaves the open state until it is removed.
+//!
+//! After a failover, the new owner ends the session with the same cause instead of renegotiating, because the
+//! disconnect may already have been confirmed to the requester.
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_ppp::{Cause, Direction};
+
+use crate::terminate_cause;
+
+/// Marks the link as no longer open, and records the cause if the session is ending. The user and the
+/// addresses stay in the row until the session is removed. If the session is not ending, the same user will
+/// most likely reopen the link within a second.
+pub fn leave_open(row: &mut SessionRow, ending: Option<Cause>) {
+    let Some(ppp) = &mut row.ppp else { return };
+    ppp.close_protocols();
+    if let Some(cause) = ending {
+        let (_, terminate_cause) = crate::rows::cdn(cause);
+        ppp.set_terminate_cause(terminate_cause);
+    }
+}
+
+/// The Acct-Terminate-Cause of a session that is being ended.
+pub fn terminate_cause(row: &SessionRow) -> Option<u32> {
+    row.ppp.as_ref()?.terminate_cause()
+}
+
+/// Returns why the session is being ended, with the precision of Acct-Terminate-Cause.
+pub fn cause(row: &SessionRow) -> Option<Cause> {
+    terminate_cause(row).map(|cause| match cause {
+        terminate_cause::USER_REQUEST => Cause::Terminated(Direction::Peer),
+        terminate_cause::LOST_CARRIER => Cause::NoLcp,
+        terminate_cause::IDLE_TIMEOUT => Cause::IdleTimeout,
+        terminate_cause::SESSION_TIMEOUT => Cause::SessionTimeout,
+        terminate_cause::PORT_ERROR => Cause::Loop,
+        terminate_cause::USER_ERROR => Cause::AuthFailed(None),
+        terminate_cause::SERVICE_UNAVAILABLE => Cause::NoNcp(None),
+        _ => Cause::Administrative,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{NcpRow, PppRow};
+    use holdfast_ppp::Ncp;
+
+    use super::*;
+
+    fn open() -> SessionRow {
+        let ncp = NcpRow {
+            protocol: Ncp::Ipcp.protocol().into(),
+            open: true,
+            ..NcpRow::default()
+        };
+        let ppp = PppRow {
+            ncps: vec![ncp],
+            ..PppRow::default()
+        };
+        SessionRow {
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        }
+    }
+
+    #[test]
+    fn a_row_says_why_its_session_ends_as_accounting_is_told_it() {
+        for ending in [
+            Cause::Administrative,
+            Cause::SessionTimeout,
+            Cause::IdleTimeout,
+            Cause::Terminated(Direction::Peer),
+            Cause::NoLcp,
+            Cause::Loop,
+            Cause::AuthFailed(None),
+            Cause::NoNcp(Some(Ncp::Ipcp)),
+        ] {
+            let mut row = open();
+            leave_open(&mut row, Some(ending));
+            assert!(!row.is_open());
+            let said = cause(&row).map(|cause| crate::rows::cdn(cause).1);
+            assert_eq!(said, Some(crate::rows::cdn(ending).1), "{ending:?}");
+        }
+    }
+
+    #[test]
+    fn the_last_word_counts() {
+        let mut row = open();
+        leave_open(&mut row, Some(Cause::IdleTimeout));
+        leave_open(&mut row, Some(Cause::Administrative));
+        assert_eq!(cause(&row), Some(Cause::Administrative));
+        leave_open(&mut row, None);
+        assert_eq!(cause(&row), Some(Cause::Administrative), "it ends all the same");
+    }
+
+    #[test]
+    fn a_link_that_is_open_or_is_negotiated_anew_is_not_being_ended() {
+        let mut row = open();
+        assert_eq!(cause(&row), None);
+        leave_open(&mut row, None);
+        assert_eq!((cause(&row), row.is_open()), (None, false));
+        assert_eq!(cause(&SessionRow::default()), None);
+    }
+}

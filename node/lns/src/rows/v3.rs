@@ -1,0 +1,233 @@
+//! Stores L2TPv3 state in session table rows, and chooses the session parameters to request from an L2TPv3
+//! peer.
+
+use std::net::SocketAddr;
+
+use holdfast_cluster::records::{ControlRow, FormatRow, PseudowireRow, SessionRow, TunnelRow};
+use holdfast_dataplane::{Encapsulation, header};
+use holdfast_protocol::v3::{Algorithm, Control, Cookie, Format, Offer, Pseudowire, Transport};
+use holdfast_protocol::{SessionId, TunnelId};
+
+/// The length of a cookie.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CookieLength(u8);
+
+/// The settings for an outbound L2TPv3 tunnel and its session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dialling {
+    /// The digest and fallback options offered in the SCCRQ.
+    pub offer: Offer,
+    /// The transport of both the control connection and the session.
+    pub transport: Transport,
+    /// The length of the cookie that the peer must send.
+    pub cookie: CookieLength,
+    /// Whether the peer must send sequence numbers.
+    pub sequencing: bool,
+    /// The Remote End ID as configured.
+    pub remote_end_id: String,
+}
+
+impl CookieLength {
+    /// `None` unless `bytes` is 0, 4 or 8.
+    pub fn new(bytes: u8) -> Option<Self> {
+        matches!(bytes, 0 | 4 | 8).then_some(Self(bytes))
+    }
+
+    /// Returns the length in bytes.
+    pub const fn get(self) -> u8 {
+        self.0
+    }
+
+    pub(crate) fn cookie(self, random: u64) -> Cookie {
+        Cookie::new(&random.to_be_bytes()[..self.0.into()]).expect("the length is valid")
+    }
+}
+
+impl Dialling {
+    /// The session to request. `random` becomes its cookie.
+    pub fn pseudowire(&self, random: u64) -> Pseudowire {
+        let mut wire = Pseudowire::default();
+        wire.remote_end_id = remote_end_id(&self.remote_end_id);
+        wire.receive = Format {
+            cookie: self.cookie.cookie(random),
+            sublayer: self.sequencing,
+            sequencing: self.sequencing,
+        };
+        // This side could not serve the peer's request for the same circuit, so it must win.
+        wire.tie_breaker = Some(0);
+        wire
+    }
+}
+
+/// Returns the data format to request from a peer that has requested `theirs`. The format is the same,
+/// because some peers support nothing else. A configured `cookie` length takes precedence.
+pub fn mirror(theirs: Format, cookie: Option<CookieLength>, random: u64) -> Format {
+    let length = cookie.unwrap_or(CookieLength(theirs.cookie.as_bytes().len() as u8));
+    Format {
+        cookie: length.cookie(random),
+        ..theirs
+    }
+}
+
+/// The Remote End ID that is sent for a configured one. Cisco's circuit IDs are numbers of four bytes, and other vendors use text.
+pub fn remote_end_id(configured: &str) -> Vec<u8> {
+    match configured.parse::<u32>() {
+        Ok(number) if number.to_string() == configured => number.to_be_bytes().to_vec(),
+        _ => configured.as_bytes().to_vec(),
+    }
+}
+
+/// Formats a Remote End ID for display and for RADIUS: as text if it is printable, else as a number if it has
+/// four bytes, else in hex.
+pub fn remote_end_text(id: &[u8]) -> String {
+    match (std::str::from_utf8(id), <[u8; 4]>::try_from(id)) {
+        (Ok(text), _) if !text.contains(char::is_control) => text.to_owned(),
+        (_, Ok(number)) => u32::from_be_bytes(number).to_string(),
+        _ => id
+            .iter()
+            .fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+    }
+}
+
+/// The state of a tunnel's control connection, if it uses L2TPv3.
+pub fn control(row: &TunnelRow) -> Option<Control> {
+    let stored = row.control()?;
+    let mut control = Control::default();
+    (control.router_id, control.id_suffix, control.peer_id) =
+        (stored.router_id, stored.id_suffix as u16, row.peer_tunnel_id);
+    control.digest = stored.digest.and_then(|kind| Algorithm::from_wire(kind as u8));
+    (control.nonce, control.peer_nonce) = (stored.nonce, stored.peer_nonce);
+    (control.is_cisco, control.has_cisco_digest) = (stored.is_cisco, stored.has_cisco_digest);
+    (control.may_fall_back, control.has_secret) = (stored.may_fall_back, stored.has_secret);
+    control.peer_types = stored.peer_types.iter().map(|kind| *kind as u16).collect();
+    Some(control)
+}
+
+/// The inverse of [`control`], except for the peer's ID.
+pub(crate) fn control_row(control: &Control) -> ControlRow {
+    let mut row = ControlRow::default();
+    (row.router_id, row.id_suffix) = (control.router_id, control.id_suffix.into());
+    row.digest = control.digest.map(|algorithm| algorithm.wire().into());
+    (row.nonce, row.peer_nonce) = (control.nonce.clone(), control.peer_nonce.clone());
+    (row.is_cisco, row.has_cisco_digest) = (control.is_cisco, control.has_cisco_digest);
+    (row.may_fall_back, row.has_secret) = (control.may_fall_back, control.has_secret);
+    row.peer_types = control.peer_types.iter().copied().map(u32::from).collect();
+    row
+}
+
+/// The state of a session, if it uses L2TPv3.
+pub fn pseudowire(row: &SessionRow) -> Option<Pseudowire> {
+    let format = |row: Option<FormatRow>| {
+        let row = row.unwrap_or_default();
+        Format {
+            cookie: Cookie::new(&row.cookie).unwrap_or_default(),
+            sublayer: row.sublayer,
+            sequencing: row.sequencing,
+        }
+    };
+    let stored = row.pseudowire()?;
+    let mut wire = Pseudowire::default();
+    (wire.kind, wire.peer_id, wire.peer_status) =
+        (stored.kind as u16, row.peer_session_id, stored.peer_status as u16);
+    (wire.remote_end_id, wire.send, wire.receive) =
+        (stored.remote_end_id, format(stored.send), format(stored.receive));
+    Some(wire)
+}
+
+/// The inverse of [`pseudowire`].
+pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
+    let format = |format: &Format| {
+        let mut row = FormatRow::default();
+        (row.cookie, row.sublayer, row.sequencing) = (
+            format.cookie.as_bytes().to_vec(),
+            format.sublayer,
+            format.sequencing,
+        );
+        Some(row)
+    };
+    let mut stored = PseudowireRow::default();
+    (stored.kind, stored.peer_status) = (wire.kind.into(), wire.peer_status.into());
+    (stored.remote_end_id, stored.send, stored.receive) = (
+        wire.remote_end_id.clone(),
+        format(&wire.send),
+        format(&wire.receive),
+    );
+    row.set_pseudowire(&stored);
+    row.peer_session_id = wire.peer_id;
+    row.sequencing_required = wire.send.sequencing;
+}
+
+/// Returns the L2TPv2 or L2TPv3 encapsulation for frames to a session's peer, or `None` until the peer has
+/// assigned its IDs.
+pub fn encapsulation(peer: &SocketAddr, peer_tunnel: u32, row: &SessionRow) -> Option<Encapsulation> {
+    let Some(wire) = pseudowire(row) else {
+        let tunnel = TunnelId::new(peer_tunnel.try_into().ok()?)?;
+        return Some(Encapsulation::V2(
+            tunnel,
+            SessionId::new(row.peer_session_id.try_into().ok()?)?,
+        ));
+    };
+    (wire.peer_id != 0).then(|| {
+        Encapsulation::V3(holdfast_dataplane::Pseudowire {
+            peer_id: wire.peer_id,
+            transport: header::transport(peer),
+            send: wire.send,
+            receive: wire.receive,
+            is_active: wire.is_active(),
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn v_30_a_number_is_sent_as_four_bytes_and_shown_as_it_was_written() {
+        for (text, sent) in [
+            ("1234", &[0, 0, 4, 0xd2][..]),
+            ("01234", b"01234"),
+            ("shop", b"shop"),
+        ] {
+            let offer = Offer {
+                digest: None,
+                fallback: false,
+            };
+            let dialling = Dialling {
+                offer,
+                transport: Transport::Udp,
+                cookie: CookieLength(0),
+                sequencing: false,
+                remote_end_id: text.into(),
+            };
+            assert_eq!(
+                (&dialling.pseudowire(0).remote_end_id[..], remote_end_text(sent)),
+                (sent, text.to_owned())
+            );
+        }
+        assert_eq!([&b"1234"[..], b"a\nb"].map(remote_end_text), ["1234", "0x610a62"]);
+    }
+
+    #[test]
+    fn v_35_the_peer_gets_a_cookie_only_if_it_has_one_or_the_profile_says_so() {
+        let length = |theirs: u8, configured: Option<u8>| {
+            let theirs = Format {
+                cookie: CookieLength(theirs).cookie(1),
+                ..Format::default()
+            };
+            mirror(theirs, configured.map(CookieLength), 2)
+                .cookie
+                .as_bytes()
+                .len()
+        };
+        assert_eq!(
+            [
+                length(0, None),
+                length(4, None),
+                length(0, Some(8)),
+                length(8, Some(0))
+            ],
+            [0, 4, 8, 0]
+        );
+    }
+}

@@ -1,0 +1,269 @@
+//! Changes to an open session (rate limits, filters, timeouts) that apply without interrupting the
+//! subscriber.
+
+use holdfast_cluster::records::{PppRow, SessionRow};
+use serde::{Deserialize, Serialize};
+
+use super::coa_replay::{self, Mark, Standing};
+use super::line_rate::LineRate;
+use super::rows::grant_row;
+
+/// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
+/// row, so it is atomic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Change {
+    /// The name of a configured policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// The name of a separate policy for the downstream direction. It is resolved into rates before the
+    /// change is forwarded.
+    #[serde(skip)]
+    pub policy_down: Option<String>,
+    /// Upstream rate limit in bit/s, or 0 for unlimited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_up: Option<u64>,
+    /// Downstream rate limit in bit/s, or 0 for unlimited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_down: Option<u64>,
+    /// Upstream burst size in bytes, or 0 to derive it from the rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub burst_up: Option<u32>,
+    /// Downstream burst size in bytes, or 0 to derive it from the rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub burst_down: Option<u32>,
+    /// Additional upstream limit, derived from the line speed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_up: Option<LineRate>,
+    /// Additional downstream limit, derived from the line speed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_down: Option<LineRate>,
+    /// The complete list of filter names, in the order in which the filters apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filters: Option<Vec<String>>,
+    /// The complete list of per-subscriber filter rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Vec<String>>,
+    /// Session timeout in seconds since the session opened, or 0 for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_timeout_s: Option<u32>,
+    /// The expiry date in seconds since 1970. It is stored beside the row, so [`Self::is_in`] does not see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_unix_s: Option<u64>,
+    /// Idle timeout in seconds without user data, or 0 for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_timeout_s: Option<u32>,
+    /// Seconds between interim accounting records, or 0 for the configured interval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interim_interval_s: Option<u32>,
+    /// The complete list of RADIUS Class attributes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub classes: Option<Vec<Vec<u8>>>,
+    /// Identifies the CoA request behind this change, so that a replay is not applied again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub order: Option<Mark>,
+}
+
+impl Change {
+    /// Returns whether no field is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns whether the change has been applied to `row`. With a request identifier, the row must have
+    /// recorded that request. Without one, the row must have all the new values.
+    pub fn is_in(&self, row: &SessionRow) -> bool {
+        if let Some(order) = self.order {
+            return coa_replay::standing(row, order) == Standing::Followed;
+        }
+        row.ppp.as_ref().is_some_and(|ppp| {
+            let mut changed = ppp.clone();
+            self.replace(&mut changed);
+            changed == *ppp && self.line_rates(row) == LineRate::of(row)
+        })
+    }
+
+    /// Returns whether the request is too old for the replay check. It may have been applied and then
+    /// superseded.
+    pub fn is_outdated(&self, row: &SessionRow) -> bool {
+        self.order
+            .is_some_and(|order| coa_replay::standing(row, order) == Standing::Forgotten)
+    }
+
+    /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
+    pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
+        if let Some(order) = self.order {
+            if coa_replay::standing(&row, order) != Standing::New {
+                return None;
+            }
+            coa_replay::note(&mut row, order);
+        }
+        self.replace(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
+        let line_rates = self.line_rates(&row);
+        LineRate::store(&mut row, line_rates);
+        Some(row)
+    }
+
+    /// Drops the removal of line rates from the change if none of these sessions has a line rate. A member
+    /// that runs an earlier release rejects a change that mentions line rates.
+    pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
+        if !rows.any(|row| LineRate::of(row).iter().any(LineRate::is_set)) {
+            self.line_up = self.line_up.filter(LineRate::is_set);
+            self.line_down = self.line_down.filter(LineRate::is_set);
+        }
+    }
+
+    fn line_rates(&self, row: &SessionRow) -> [LineRate; 2] {
+        let [up, down] = LineRate::of(row);
+        [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
+    }
+
+    fn replace(&self, ppp: &mut PppRow) {
+        fn set<T: Clone>(into: &mut T, value: Option<&T>) {
+            if let Some(value) = value {
+                into.clone_from(value);
+            }
+        }
+        let mut service = grant_row::service(ppp.service.as_ref());
+        set(&mut service.policy, self.policy.as_ref());
+        set(&mut service.rate_up, self.rate_up.as_ref());
+        set(&mut service.rate_down, self.rate_down.as_ref());
+        set(&mut service.burst_up, self.burst_up.as_ref());
+        set(&mut service.burst_down, self.burst_down.as_ref());
+        set(&mut service.filters, self.filters.as_ref());
+        set(&mut service.rules, self.rules.as_ref());
+        ppp.service = grant_row::service_row(&service);
+        set(&mut ppp.session_timeout, self.session_timeout_s.as_ref());
+        set(&mut ppp.idle_timeout, self.idle_timeout_s.as_ref());
+        set(&mut ppp.interim_interval, self.interim_interval_s.as_ref());
+        set(&mut ppp.classes, self.classes.as_ref());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{NcpRow, Service};
+
+    use super::*;
+
+    fn open(ppp: PppRow) -> SessionRow {
+        let ncp = NcpRow {
+            open: true,
+            ..NcpRow::default()
+        };
+        let ppp = PppRow {
+            ncps: vec![ncp],
+            ..ppp
+        };
+        SessionRow {
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        }
+    }
+
+    #[test]
+    fn a_new_rate_keeps_the_line_rate_and_a_new_policy_replaces_it() {
+        let half = LineRate {
+            percent: 50,
+            ..LineRate::default()
+        };
+        let line_up = |rate| Change {
+            line_up: Some(rate),
+            ..rate_up(5)
+        };
+        let plain = rate_up(5).applied(open(PppRow::default())).expect("it is open");
+        assert!(!line_up(half).is_in(&plain));
+        let limited = line_up(half).applied(plain.clone()).expect("it is open");
+        assert_eq!(
+            LineRate::of(&rate_up(6).applied(limited.clone()).expect("it is open"))[0],
+            half
+        );
+
+        let mut removal = line_up(LineRate::default());
+        removal.omit_needless([&plain, &limited].into_iter());
+        assert_eq!(removal.applied(limited).as_ref(), Some(&plain));
+        removal.omit_needless([&plain].into_iter());
+        assert_eq!(removal, rate_up(5));
+    }
+
+    fn rate_up(rate: u64) -> Change {
+        Change {
+            rate_up: Some(rate),
+            ..Change::default()
+        }
+    }
+
+    #[test]
+    fn what_is_absent_stays() {
+        let service = Service {
+            rate_up: 5,
+            rate_down: 6,
+            filters: vec!["a".to_owned()],
+            ..Service::default()
+        };
+        let row = open(PppRow {
+            service: Some(service),
+            session_timeout: 7,
+            idle_timeout: 8,
+            classes: vec![vec![1]],
+            ..PppRow::default()
+        });
+        assert_eq!(Change::default().applied(row.clone()), Some(row.clone()));
+        let change = Change {
+            rate_down: Some(60),
+            filters: Some(Vec::new()),
+            idle_timeout_s: Some(0),
+            classes: Some(vec![vec![2], vec![3]]),
+            ..Change::default()
+        };
+        assert!(!change.is_in(&row));
+        let row = change.applied(row).expect("it is open");
+        assert!(change.is_in(&row));
+        let ppp = row.ppp.expect("it is open");
+        let service = ppp.service.expect("rates are left");
+        assert_eq!((service.rate_up, service.rate_down), (5, 60));
+        assert!(service.filters.is_empty());
+        assert_eq!((ppp.session_timeout, ppp.idle_timeout), (7, 0));
+        assert_eq!(ppp.classes, [[2], [3]]);
+    }
+
+    #[test]
+    fn nothing_left_to_hold_to_leaves_nothing_in_the_row() {
+        let before = open(PppRow::default());
+        let row = rate_up(9).applied(before.clone()).expect("it is open");
+        assert_ne!(row, before);
+        assert_eq!(rate_up(0).applied(row), Some(before));
+    }
+
+    #[test]
+    fn a_session_that_is_not_open_is_not_changed() {
+        assert_eq!(rate_up(9).applied(SessionRow::default()), None);
+    }
+
+    /// S-157: a replay of the first request after the second one has no effect.
+    #[test]
+    fn s_157_an_order_is_followed_once_whatever_came_after_it() {
+        let order = |signature, rate| Change {
+            order: Some(Mark {
+                made_at: 100,
+                signature,
+            }),
+            ..rate_up(rate)
+        };
+        let (first, second) = (order(1, 5), order(2, 6));
+        let row = first.applied(open(PppRow::default())).expect("new");
+        assert!(first.is_in(&row) && !second.is_in(&row));
+        let row = second.applied(row).expect("new, of the same second");
+        assert_eq!(first.applied(row.clone()), None);
+        assert!(first.is_in(&row) && second.is_in(&row));
+        let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
+        assert_eq!(service.map(|service| service.rate_up), Some(6));
+        let row = (3..20).fold(row, |row, signature| {
+            let mut later = order(signature, signature);
+            later.order.as_mut().expect("set").made_at += signature as u32;
+            later.applied(row).expect("new")
+        });
+        assert!(first.is_outdated(&row) && !first.is_in(&row));
+        assert_eq!(first.applied(row), None);
+    }
+}

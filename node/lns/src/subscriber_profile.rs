@@ -1,0 +1,165 @@
+//! The settings that a local user entry or a RADIUS server authorizes for a subscriber.
+//!
+//! A profile is only a request: addresses and prefixes are allocated afterwards, and the session table can
+//! refuse them. The result is stored in the session's row ([`holdfast_cluster::records::PppRow`]), which CoA,
+//! accounting and the next owner use.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use holdfast_ppp::mppe::{Keys, Mode};
+use holdfast_protocol::Secret;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
+use crate::dialling::endpoint::Endpoint;
+
+/// The addresses, routes, limits and accounting settings authorized for a subscriber.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Profile {
+    /// The user name that session limits and address ownership are keyed by.
+    pub user: String,
+    /// The source of the IPv4 address, or `None` for no IPv4.
+    pub ipv4: Option<Assignment>,
+    /// The prefix announced on the link, if any.
+    pub link_prefix: Option<PrefixAssignment>,
+    /// The prefix delegated by DHCPv6, if any.
+    pub delegated_prefix: Option<PrefixAssignment>,
+    /// The subscriber's interface identifier (RFC 5072). With `None`, the subscriber chooses it.
+    pub interface_id: Option<[u8; 8]>,
+    /// Networks behind the subscriber.
+    pub routes: Vec<Route>,
+    /// The network of a Framed-IP-Netmask. Once the login is granted, it is either the last of `routes` or `None`.
+    pub network: Option<Ipv4Net>,
+    /// DNS servers offered in IPCP. If empty, the configured servers are used.
+    pub dns: Vec<Ipv4Addr>,
+    /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.
+    pub dns6: Vec<Ipv6Addr>,
+    /// Rate limits, filters and MTU.
+    pub service: Service,
+    /// Session timeout in seconds, or 0 for none.
+    pub session_timeout_s: u32,
+    /// When the session ends at the latest, in seconds since 1970.
+    pub expires_unix_s: Option<u64>,
+    /// Idle timeout in seconds without user data, or 0 for none.
+    pub idle_timeout_s: u32,
+    /// Seconds between interim accounting records, or 0 for the configured interval.
+    pub interim_interval_s: u32,
+    /// Maximum concurrent sessions of the user, or `None` for no limit.
+    pub max_sessions: Option<u32>,
+    /// Attributes to send back to RADIUS in later requests.
+    pub identity: Identity,
+    /// Shown to the subscriber in the PAP Ack or CHAP Success.
+    pub message: Vec<u8>,
+    /// The MS-CHAPv2 success message, for [`holdfast_ppp::Verdict::Accept`].
+    pub ms_chap_success: Option<Vec<u8>>,
+    /// Whether the session uses MPPE. With `None`, the LAC profile decides.
+    pub mppe: Option<Mode>,
+    /// The MPPE keys derived from MS-CHAPv2.
+    pub mppe_keys: Option<Keys>,
+    /// The LNSs to switch the session to, in order of preference. If empty, the session is terminated here.
+    pub next: Vec<NextLns>,
+}
+
+/// An LNS that a RADIUS server has named as a target for tunnel switching.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NextLns {
+    /// The LNS's address or DNS name.
+    pub endpoint: Endpoint,
+    /// Determines the order in which LNSs are tried.
+    pub priority: Priority,
+    /// The tunnel secret.
+    pub secret: Option<Secret>,
+    /// The Tunnel-Assignment-ID. Sessions with the same ID share a tunnel.
+    pub assignment: String,
+    /// The Host Name to send to this LNS, or `None` for the default.
+    pub host_name: Option<String>,
+}
+
+impl NextLns {
+    /// Whether both lead to the same tunnel, whatever their priorities.
+    pub fn is_same_tunnel(&self, other: &Self) -> bool {
+        (&self.endpoint, &self.secret) == (&other.endpoint, &other.secret)
+            && (&self.assignment, &self.host_name) == (&other.assignment, &other.host_name)
+    }
+}
+
+/// LNSs with a lower priority value are tried first, and those with the same value share the load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Priority {
+    /// Tunnel-Preference, or the position in a `[[forward]]`. The highest value if the server sent none.
+    pub preference: u32,
+    /// The group within a list of endpoints that `/` separates.
+    pub group: u8,
+}
+
+/// Where a user's address comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Assignment {
+    /// A static address.
+    Fixed(Ipv4Addr),
+    /// A free address from the named pool, or from the first pool.
+    Pool(Option<String>),
+}
+
+/// Where a user's prefix comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PrefixAssignment {
+    /// A static prefix.
+    Fixed(Ipv6Net),
+    /// A free prefix from the named pool, or from the first pool that has such prefixes.
+    Pool(Option<String>),
+}
+
+/// A network behind the subscriber.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The destination network.
+    pub net: IpNet,
+    /// If several sessions have the same route, the lowest metric wins.
+    pub metric: u32,
+}
+
+/// A session's rate limits, filters and MTU.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Service {
+    /// The name of a configured policy, or empty for none.
+    pub policy: String,
+    /// The name of a separate downstream policy. It is empty if `policy` covers both directions, and once the
+    /// rates are resolved.
+    pub policy_down: String,
+    /// Upstream rate limit in bit/s, or 0 for unlimited.
+    pub rate_up: u64,
+    /// Downstream rate limit in bit/s, or 0 for unlimited.
+    pub rate_down: u64,
+    /// Upstream burst size in bytes, or 0 to derive it from the rate.
+    pub burst_up: u32,
+    /// Downstream burst size in bytes, or 0 to derive it from the rate.
+    pub burst_down: u32,
+    /// Additional upstream limit, derived from the line speed.
+    pub line_up: crate::line_rate::LineRate,
+    /// Additional downstream limit, derived from the line speed.
+    pub line_down: crate::line_rate::LineRate,
+    /// Names of configured filters, in the order in which they apply.
+    pub filters: Vec<String>,
+    /// Per-subscriber rules in the syntax of [`holdfast_dataplane::filter`]. They apply after the named
+    /// filters.
+    pub rules: Vec<String>,
+    /// The largest IP packet sent to the subscriber, in bytes, or 0 for the link's MTU.
+    pub mtu: u16,
+}
+
+/// The RADIUS attributes that identify a subscriber in later requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// The User-Name of the Access-Accept, if it differs from the login name.
+    pub accounted_user: Vec<u8>,
+    /// Chargeable-User-Identity (RFC 4372).
+    pub chargeable_user: Vec<u8>,
+    /// All Class attributes, as received.
+    pub classes: Vec<Vec<u8>>,
+    /// State (RFC 2865 §5.24).
+    pub state: Vec<u8>,
+    /// Termination-Action (RFC 2865 §5.29).
+    pub termination_action: u32,
+    /// The server group that accepted the login, or empty for a local user.
+    pub server_group: String,
+}

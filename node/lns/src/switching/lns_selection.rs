@@ -1,0 +1,368 @@
+//! Tunnel switching: tries the candidate LNSs in order until one accepts the session.
+//!
+//! ```text
+//!         ┌─── timeout or refusal: next LNS ───┐
+//!         v                                    │
+//!  ──> find a tunnel ──> wait for the answer ──┴──> switched until the call ends
+//! ```
+//!
+//! `T` identifies an LNS. The caller finds the tunnel to it, and may have to open one first.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::records::{Reason, Why};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use crate::reason;
+
+/// Time that an LNS has to accept the call before the next LNS is tried.
+const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+/// Time to get at least a half-open tunnel to an LNS before the next LNS is tried.
+const TUNNEL_LIMIT: Duration = Duration::from_secs(10);
+/// How often to check for a tunnel that is being opened.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// Maximum subscriber frames buffered until an LNS accepts the call. The subscriber would retransmit these
+/// first requests only after seconds.
+const FRAMES_MAX: usize = 8;
+
+/// The number of a switching attempt, and the outbound call that it placed.
+pub type Attempt = (u32, SessionIds);
+
+/// Given two outbound calls for one session, returns the call of the older attempt, which is unused and must
+/// be cleared. Attempt numbers wrap around.
+pub fn outdated((latest, known): Attempt, (attempt, call): Attempt) -> Option<SessionIds> {
+    let is_older = attempt.wrapping_sub(latest) > u32::MAX / 2;
+    (known != call).then_some(if is_older { call } else { known })
+}
+
+/// An action or event that the caller must handle.
+#[derive(Debug, PartialEq)]
+pub enum Command<T> {
+    /// Find a tunnel to [`PassedOn::target`], and pass the result to [`PassedOn::handle_tunnel`].
+    FindTunnel,
+    /// Cancel the call that this tunnel was asked to place.
+    GiveUp(TunnelId),
+    /// An LNS did not accept the call, and the next one is tried.
+    NotTaken {
+        /// The LNS that failed.
+        target: T,
+        /// Why the attempt failed.
+        reason: Arc<Reason>,
+        /// Whether the LNS was unresponsive.
+        is_silent: bool,
+    },
+    /// An LNS has accepted the call.
+    Taken(SessionIds),
+    /// Send a PPP frame on the outbound call.
+    SendFrame(SessionIds, Vec<u8>),
+    /// No LNS accepted the call, or the LNS that accepted it has ended it.
+    Over(Arc<Reason>),
+}
+
+/// The state machine that selects the next LNS for a switched session and tracks the outbound call.
+#[derive(Debug)]
+pub struct PassedOn<T> {
+    /// The remaining LNSs. The first is the current target.
+    targets: VecDeque<T>,
+    attempt: u32,
+    /// The tunnel that was asked to place the call.
+    asked: Option<TunnelId>,
+    /// The outbound call, once an LNS has accepted it.
+    call: Option<SessionIds>,
+    frames: Vec<Vec<u8>>,
+    /// Hashes of the buffered frames that were sent when the call was accepted.
+    released: Vec<u64>,
+    last: Arc<Reason>,
+    /// When the attempt at the current target began.
+    waits_since: Option<Duration>,
+    wake_at: Option<Duration>,
+    commands: VecDeque<Command<T>>,
+}
+
+impl<T> PassedOn<T> {
+    /// Starts with the first target. `first` is the first attempt number. It comes from the table's time, so
+    /// that later attempts have higher numbers on any node.
+    pub fn begin(targets: VecDeque<T>, first: u32) -> Self {
+        let mut passed = Self::new(targets, first);
+        passed.find_tunnel();
+        passed
+    }
+
+    /// Restores the state of a session that is already switched to `call`.
+    pub fn standing(call: SessionIds, attempt: u32) -> Self {
+        Self {
+            call: Some(call),
+            ..Self::new(VecDeque::new(), attempt)
+        }
+    }
+
+    fn new(targets: VecDeque<T>, attempt: u32) -> Self {
+        Self {
+            targets,
+            attempt,
+            asked: None,
+            call: None,
+            frames: Vec::new(),
+            released: Vec::new(),
+            last: Arc::default(),
+            waits_since: None,
+            wake_at: None,
+            commands: VecDeque::new(),
+        }
+    }
+
+    /// Returns the LNS that is being tried or has accepted the call.
+    pub fn target(&self) -> Option<&T> {
+        self.targets.front()
+    }
+
+    /// Returns the attempt number to store with the outbound call.
+    pub fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// Returns the next command.
+    pub fn poll_output(&mut self) -> Option<Command<T>> {
+        // Check this only now, because the caller may add a target while it handles the last target's
+        // failure.
+        Some(match self.commands.pop_front()? {
+            Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last.clone()),
+            command => command,
+        })
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        self.wake_at
+    }
+
+    fn find_tunnel(&mut self) {
+        self.asked = None;
+        self.wake_at = None;
+        self.commands.push_back(Command::FindTunnel);
+    }
+
+    /// Queues a target after all others.
+    pub fn add_target(&mut self, target: T) {
+        self.targets.push_back(target);
+    }
+
+    /// Replaces the current target with `targets`, such as a DNS name with its addresses. Called instead of
+    /// [`Self::handle_tunnel`].
+    pub fn replace_target(&mut self, targets: Vec<T>) {
+        self.targets.pop_front();
+        for target in targets.into_iter().rev() {
+            self.targets.push_front(target);
+        }
+        self.waits_since = None;
+        self.find_tunnel();
+    }
+
+    /// Skips the current target because it cannot be dialled. Called instead of [`Self::handle_tunnel`].
+    pub fn handle_unusable(&mut self, reason: Reason) {
+        self.try_next(Arc::new(reason), false);
+    }
+
+    /// Records the tunnel that was asked to place the call. `None` means that a tunnel is still being opened.
+    pub fn handle_tunnel(&mut self, now: Duration, tunnel: Option<TunnelId>) {
+        self.asked = tunnel;
+        self.waits_since.get_or_insert(now);
+        self.wake_at = Some(now + tunnel.map_or(LOOK_AGAIN, |_| ANSWER_LIMIT));
+    }
+
+    /// Moves to the next LNS if the current one has timed out, or polls again for its tunnel.
+    pub fn handle_timeout(&mut self, now: Duration) {
+        if self.wake_at.is_none_or(|at| at > now) {
+            return;
+        }
+        match self.asked {
+            None if self.waits_since.is_some_and(|since| since + TUNNEL_LIMIT <= now) => {
+                self.handle_unusable(reason::of(Why::OnwardSilent, "no tunnel could be opened in time"));
+            }
+            None => self.find_tunnel(),
+            Some(tunnel) => {
+                self.commands.push_back(Command::GiveUp(tunnel));
+                let reason = reason::of(Why::OnwardSilent, "the LNS did not answer in time");
+                self.try_next(Arc::new(reason), true);
+            }
+        }
+    }
+
+    fn try_next(&mut self, reason: Arc<Reason>, is_silent: bool) {
+        if let Some(target) = self.targets.pop_front() {
+            let reason = reason.clone();
+            self.commands.push_back(Command::NotTaken {
+                target,
+                reason,
+                is_silent,
+            });
+        }
+        self.attempt = self.attempt.wrapping_add(1);
+        self.last = reason;
+        self.waits_since = None;
+        self.find_tunnel();
+    }
+
+    /// Handles the acceptance, failure or end of the outbound call of `attempt`.
+    pub fn handle_outcome(&mut self, now: Duration, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
+        if attempt != self.attempt {
+            return;
+        }
+        match outcome {
+            Ok(call) if self.call.is_none() => {
+                self.call = Some(call);
+                self.wake_at = None;
+                self.commands.push_back(Command::Taken(call));
+                self.released = self
+                    .frames
+                    .iter()
+                    .map(|frame| crate::admission::acceptor::hash(frame))
+                    .collect();
+                let frames = std::mem::take(&mut self.frames).into_iter();
+                self.commands
+                    .extend(frames.map(|frame| Command::SendFrame(call, frame)));
+            }
+            Ok(_) => {}
+            Err(reason) if self.call.is_some() => self.commands.push_back(Command::Over(reason)),
+            // The tunnel's actor has not started yet, or the tunnel has just become full or closed.
+            Err(reason) if reason.why() == Why::Unknown => self.handle_tunnel(now, None),
+            Err(reason) => {
+                let is_silent = reason.why() == Why::OnwardSilent;
+                self.try_next(reason, is_silent);
+            }
+        }
+    }
+
+    /// Sends or buffers a subscriber's frame that the packet path could not switch, because the outbound call
+    /// did not exist yet.
+    pub fn handle_frame(&mut self, frame: Vec<u8>) {
+        // A retransmission that another node has relayed can arrive after the link has opened, and would restart it.
+        let hash = crate::admission::acceptor::hash(&frame);
+        if let Some(at) = self.released.iter().position(|released| *released == hash) {
+            self.released.swap_remove(at);
+            return;
+        }
+        match self.call {
+            Some(call) => self.commands.push_back(Command::SendFrame(call, frame)),
+            None if self.frames.len() < FRAMES_MAX => self.frames.push(frame),
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CALL: SessionIds = (TunnelId::new(7).expect("not zero"), SESSION);
+    const SESSION: holdfast_protocol::SessionId = holdfast_protocol::SessionId::new(9).expect("not zero");
+
+    fn at(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    fn wants(passed: &mut PassedOn<char>) -> Vec<Command<char>> {
+        std::iter::from_fn(|| passed.poll_output()).collect()
+    }
+
+    #[test]
+    fn who_is_silent_or_refuses_is_left_for_the_next_and_the_last_word_is_told() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a', 'b']), 40);
+        assert_eq!(wants(&mut passed), [Command::FindTunnel]);
+        passed.handle_tunnel(at(0), None);
+        passed.handle_timeout(at(10));
+        assert_eq!(
+            wants(&mut passed),
+            [Command::FindTunnel],
+            "its tunnel was not there yet"
+        );
+        passed.handle_tunnel(at(10), Some(CALL.0));
+        passed.handle_timeout(at(6_009));
+        assert!(wants(&mut passed).is_empty());
+        passed.handle_timeout(at(6_010));
+        let said = wants(&mut passed);
+        assert_eq!(said[0], Command::GiveUp(CALL.0));
+        assert!(matches!(
+            said[1],
+            Command::NotTaken {
+                target: 'a',
+                is_silent: true,
+                ..
+            }
+        ));
+        assert_eq!((said.len(), &said[2]), (3, &Command::FindTunnel));
+        passed.handle_tunnel(at(6_010), Some(CALL.0));
+        let refusal = Arc::new(reason::of(Why::OnwardCleared, "full"));
+        passed.handle_outcome(at(6_020), 40, Err(refusal.clone()));
+        assert!(wants(&mut passed).is_empty(), "that was the first attempt's");
+        passed.handle_outcome(at(6_030), 41, Err(refusal.clone()));
+        assert_eq!(wants(&mut passed).last(), Some(&Command::Over(refusal)));
+    }
+
+    #[test]
+    fn a_target_that_never_gets_a_tunnel_is_given_up() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        for millis in (0..10_000).step_by(10) {
+            assert_eq!(wants(&mut passed), [Command::FindTunnel]);
+            passed.handle_tunnel(at(millis), None);
+            passed.handle_timeout(at(millis + 10));
+        }
+        assert!(matches!(wants(&mut passed).last(), Some(Command::Over(_))));
+    }
+
+    #[test]
+    fn targets_may_be_replaced_and_added_during_the_search() {
+        let mut passed = PassedOn::begin(VecDeque::from(['n']), 1);
+        wants(&mut passed);
+        passed.replace_target(vec!['a', 'b']);
+        let mut tried = Vec::new();
+        while let Some(command) = passed.poll_output() {
+            match command {
+                Command::FindTunnel => {
+                    tried.extend(passed.target().copied());
+                    passed.handle_unusable(Reason::default());
+                }
+                Command::NotTaken { target: 'b', .. } => passed.add_target('c'),
+                _ => {}
+            }
+        }
+        assert_eq!(tried, ['a', 'b', 'c']);
+    }
+
+    #[test]
+    fn one_late_copy_of_a_frame_that_has_waited_is_dropped() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        passed.handle_tunnel(at(0), Some(CALL.0));
+        passed.handle_frame(vec![1]);
+        passed.handle_outcome(at(5), 1, Ok(CALL));
+        wants(&mut passed);
+        [1, 2, 1]
+            .into_iter()
+            .for_each(|frame| passed.handle_frame(vec![frame]));
+        assert_eq!(
+            wants(&mut passed),
+            [2, 1].map(|frame| Command::SendFrame(CALL, vec![frame]))
+        );
+    }
+
+    #[test]
+    fn frames_wait_for_the_lns_and_its_end_is_his() {
+        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        wants(&mut passed);
+        passed.handle_tunnel(at(0), Some(CALL.0));
+        (0..20).for_each(|frame| passed.handle_frame(vec![frame]));
+        passed.handle_outcome(at(5), 1, Ok(CALL));
+        let said = wants(&mut passed);
+        assert_eq!(
+            said[..2],
+            [Command::Taken(CALL), Command::SendFrame(CALL, vec![0])]
+        );
+        assert_eq!(said.len(), 1 + FRAMES_MAX);
+        assert_eq!(passed.poll_timeout(), None);
+        let end = Arc::new(reason::of(Why::OnwardCleared, ""));
+        passed.handle_outcome(at(9), 1, Err(end.clone()));
+        assert_eq!(wants(&mut passed), [Command::Over(end)]);
+    }
+}

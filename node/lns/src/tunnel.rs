@@ -1,0 +1,546 @@
+//! The state machine of one tunnel: an L2TP control connection backed by a row of the session table.
+//!
+//! The inputs are control messages, the table's results, requests from the tunnel's sessions, and timeouts.
+//! The outputs are [`Command`]s, and the caller does all I/O. After each input, all resulting changes are
+//! proposed as one [`ChangeTunnel`] with the tunnel's next revision. Messages that acknowledge or advance the
+//! peer's state are held until the table accepts that change.
+//!
+//! PPP, users and addresses are handled by [`super::session`].
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::Life;
+use holdfast_cluster::commands::{
+    ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
+};
+use holdfast_cluster::limits::{ID_REST_MS, TABLE_TIME_STEP_MS};
+use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{error_code, stop_result};
+use holdfast_protocol::message::Cdn;
+use holdfast_protocol::v3::iana::ACK;
+use holdfast_protocol::{
+    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Speeds, TunnelId,
+};
+
+use super::entropy::Entropy;
+use super::proposals::Proposals;
+use super::reason::{self, End};
+use super::ride_through::gap::GapDetector;
+use super::rows::session_kind::{Leg, SessionKind};
+use super::{Now, terminate_cause};
+
+mod calls;
+mod circuits;
+mod commands;
+mod commit;
+mod extensions;
+mod outbound;
+mod outgoing;
+mod pending_setups;
+mod pseudowires;
+mod refused_change;
+mod restore;
+mod resync;
+mod setup_failures;
+mod speeds;
+#[cfg(test)]
+mod tests;
+
+pub use circuits::CircuitPolicy;
+pub use commands::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
+pub use extensions::ExtensionLists;
+use outbound::Dialling;
+pub use outbound::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
+pub use outgoing::NumberPolicy;
+use pending_setups::UnderWay;
+use pseudowires::Pseudowires;
+pub use pseudowires::V3Settings;
+use refused_change::Interruption;
+pub use restore::Birth;
+pub use speeds::StoredRows;
+
+/// The hold-down of a freed session ID. It is slightly longer than the table requires, because table time
+/// advances in steps.
+const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
+
+/// Which calls a tunnel carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// The calls of a LAC's subscribers, and our calls to sites behind that LAC.
+    Access,
+    /// Outbound legs of switched sessions. A site's tunnel also starts with this purpose, because its row
+    /// looks the same.
+    Switching,
+    /// The single call of a site-to-site link.
+    Site,
+    /// Ethernet pseudowires, in a tunnel that this side has dialled.
+    Ethernet,
+    /// One static Ethernet pseudowire. The tunnel neither sends nor accepts control messages.
+    Static,
+}
+
+/// The output that is held until a change is accepted.
+#[derive(Debug)]
+struct Release {
+    progress: Progress,
+    effects: Vec<Command>,
+    /// The extension changes that were proposed with the change.
+    extensions: Vec<ExtensionChange>,
+}
+
+/// The state machine of one L2TP tunnel.
+#[derive(Debug)]
+pub struct Tunnel {
+    id: TunnelId,
+    life: Life,
+    connection: Connection,
+    gap: GapDetector,
+    /// See [`Self::catch_up`].
+    catch_up_until: Option<Duration>,
+    state: TunnelState,
+    /// The row's deadline in table time. For a closed tunnel, this is when its tombstone expires.
+    deadline_ms: u64,
+    proposed: Progress,
+    proposals: Proposals<Arc<ChangeTunnel>, Release>,
+    /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation.
+    interruption: Option<Interruption>,
+    /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
+    /// build on a refused row.
+    beginning_anew: BTreeSet<SessionId>,
+    changes: VecDeque<SessionChange>,
+    /// The extension lists that the table has accepted.
+    extensions: ExtensionLists,
+    /// Extension changes that are not proposed yet.
+    extension_changes: Vec<ExtensionChange>,
+    held: Vec<Command>,
+    /// Session start commands that are held until the OCCN is sent, keyed by its Ns.
+    after_occn: BTreeMap<u16, Command>,
+    /// Rows of calls that wait for their ICCN.
+    waiting: BTreeMap<SessionId, SessionRow>,
+    /// Every session that the table has or is about to have.
+    sessions: BTreeSet<SessionId>,
+    under_way: UnderWay,
+    pseudowires: Pseudowires,
+    /// Session IDs in hold-down, with the time from which each may be reused.
+    resting: BTreeMap<SessionId, Duration>,
+    /// Whether the tunnel has ended silently, for example because the LAC has restarted. Nothing more is
+    /// sent.
+    abandoned: bool,
+    heard: bool,
+    max_sessions: usize,
+    entropy: Entropy,
+    accounting_prefix: u64,
+    removal_at: Option<Duration>,
+    /// Why new calls are refused, if they are.
+    calls_refused: Option<CallRefusal>,
+    /// The Ns after the last message that was sent.
+    next_to_send: u16,
+    /// The cause and reason for the sessions that end with the tunnel.
+    end: End,
+    purpose: Purpose,
+    /// `None` if the peer has opened the tunnel.
+    dialling: Option<Dialling>,
+    numbers: Option<Box<dyn NumberPolicy>>,
+    circuits: Option<Box<dyn CircuitPolicy>>,
+    stored_rows: Option<Box<dyn StoredRows>>,
+    /// The speeds that the LAC has updated since the sessions' cores were started.
+    speeds: BTreeMap<SessionId, Speeds>,
+    /// The latest session of each `[[pseudowire]]`.
+    circuit_names: BTreeMap<String, SessionId>,
+    /// The sessions that belong to a `[[site]]`, with its name.
+    site_calls: BTreeMap<SessionId, String>,
+    /// When an outbound tunnel without calls will be closed.
+    idle_until: Option<Duration>,
+    /// Outbound calls that wait for the tunnel to be established. They have no row yet.
+    unsaid: BTreeSet<SessionId>,
+    /// Sessions whose link is being ended, and why.
+    ending: BTreeMap<SessionId, End>,
+    /// Sessions whose login was rejected, with the reason.
+    refusals: BTreeMap<SessionId, Reason>,
+    close_reason: Option<CloseReason>,
+    commands: VecDeque<Command>,
+}
+
+impl Tunnel {
+    /// The command that starts the session of a connected call, if it needs one.
+    fn start_service(&mut self, session: SessionId, row: Arc<SessionRow>) -> Option<Command> {
+        match SessionKind::of(&row) {
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
+            // The session of the inbound leg acts for both.
+            SessionKind::Switched(Leg::Outbound(_)) => return None,
+            SessionKind::Site(_) => self.note_site(),
+            SessionKind::Ethernet => return None,
+        }
+        let proxy = None;
+        Some(Command::StartSession { session, row, proxy })
+    }
+
+    /// Returns the local tunnel ID.
+    pub fn id(&self) -> TunnelId {
+        self.id
+    }
+
+    /// Returns the generation under which the table accepts this tunnel's changes.
+    pub fn life(&self) -> Life {
+        self.life
+    }
+
+    /// The state that the table has or is about to have.
+    pub fn state(&self) -> TunnelState {
+        self.state
+    }
+
+    /// Sets why new calls are refused, or `None` to accept them. Call it before each input.
+    pub fn refuse_calls(&mut self, why: Option<CallRefusal>) {
+        self.calls_refused = why;
+    }
+
+    /// Updates the session limit, which a reload can change.
+    pub fn set_max_sessions(&mut self, max_sessions: usize) {
+        self.max_sessions = max_sessions;
+    }
+
+    /// Adds the session IDs that the table still has in hold-down, each with the table time of its release.
+    pub fn rest_ids(&mut self, now: Now, resting: &[(SessionId, u64)]) {
+        let until = |since_ms: u64| {
+            let gone = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
+            now.monotonic + SESSION_ID_REST.saturating_sub(gone)
+        };
+        let resting = resting
+            .iter()
+            .map(|(session, since_ms)| (*session, until(*since_ms)));
+        self.resting.extend(resting);
+    }
+
+    /// Handles a control message whose source address the caller has checked.
+    pub fn handle_input(&mut self, now: Now, datagram: &[u8]) {
+        self.receive(now, datagram);
+        self.settle(now);
+    }
+
+    fn receive(&mut self, now: Now, datagram: &[u8]) {
+        self.count(Occurrence::ControlReceived);
+        if self.is_repeat(datagram) {
+            self.count(Occurrence::ControlDuplicate);
+        }
+        self.skip_gap(now, datagram);
+        let expected = self.connection.progress().received;
+        if self.abandoned || self.connection.handle_input(now.monotonic, datagram).is_err() {
+            self.count(Occurrence::ControlDropped);
+        } else if self.connection.progress().received != expected {
+            self.gap.note_in_order(now.monotonic);
+        }
+    }
+
+    /// Records that a data packet arrived at `at`, which proves that the peer is alive.
+    pub fn note_received(&mut self, at: Duration) {
+        self.connection.note_received(at);
+    }
+
+    /// Handles a request from one of the tunnel's sessions.
+    pub fn handle_request(&mut self, now: Now, session: SessionId, request: SessionRequest) {
+        if !self.sessions.contains(&session) {
+            return;
+        }
+        match request {
+            SessionRequest::Put { .. } if self.beginning_anew.contains(&session) => {}
+            SessionRequest::BegunAnew => {
+                self.beginning_anew.remove(&session);
+            }
+            SessionRequest::Put {
+                serial,
+                mut row,
+                replaces,
+                inherits,
+                expiry,
+            } => {
+                self.change_expiry(session, expiry);
+                self.complete(session, &mut row);
+                self.under_way.put(session, &row);
+                let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
+                self.changes.extend(steps.map(|step| put(step, None)));
+                self.changes.push_back(put(*row, replaces));
+                self.held.push(Command::SessionAccepted { session, serial });
+            }
+            SessionRequest::Ending(end) => {
+                self.ending.entry(session).or_insert(end);
+            }
+            SessionRequest::Refused(Some(reason)) => _ = self.refusals.insert(session, reason),
+            SessionRequest::Refused(None) => _ = self.refusals.remove(&session),
+            SessionRequest::End { end, .. } if self.purpose == Purpose::Static => self.end_static(end),
+            SessionRequest::End { cdn, end } => {
+                // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
+                // expire.
+                let _ = self.connection.close_call(now.monotonic, session, cdn);
+                self.forget_session(now, session, end);
+            }
+        }
+        self.settle(now);
+    }
+
+    /// Clears one call from this side.
+    pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<End>) {
+        let end = end.into();
+        self.handle_request(now, session, SessionRequest::End { cdn, end });
+    }
+
+    /// Closes the tunnel and with it its sessions.
+    pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<End>) {
+        if self.purpose == Purpose::Static {
+            self.end_static(end.into());
+        } else {
+            self.end = end.into();
+            self.connection.close(now.monotonic, result);
+        }
+        self.settle(now);
+    }
+
+    /// Sends a HELLO, so that the peer answers.
+    pub fn probe(&mut self, now: Now) {
+        if self.purpose != Purpose::Static {
+            self.connection.probe(now.monotonic);
+        }
+        self.settle(now);
+    }
+
+    /// Closes a half-open tunnel early, as if its setup had timed out.
+    pub fn give_way(&mut self, now: Now) {
+        if self.state == TunnelState::HalfOpen {
+            let result = ResultCode::with_error(
+                stop_result::GENERAL_REQUEST,
+                error_code::NONE,
+                holdfast_protocol::NOT_IN_TIME,
+            );
+            self.close(now, result, terminate_cause::LOST_CARRIER);
+        }
+    }
+
+    /// Ends the tunnel without sending anything. A restarted LAC reuses its IDs, so a message for the old
+    /// tunnel would affect the new one.
+    pub fn abandon(&mut self, now: Now) {
+        if !self.abandoned && self.state != TunnelState::Closed {
+            self.abandoned = true;
+            self.end.reason = reason::of(Why::LacRestarted, "");
+            self.drop_sessions();
+            self.held.push(Command::Closed(CloseReason::NoAnswer));
+            self.settle(now);
+        }
+    }
+
+    /// Handles all timers that are due.
+    pub fn handle_timeout(&mut self, now: Now) {
+        if !self.abandoned {
+            self.connection.handle_timeout(now.monotonic);
+        }
+        self.resting.retain(|_, rested| *rested > now.monotonic);
+        self.ask_again(now);
+        self.close_idle(now);
+        if self.removal_at.is_some_and(|at| at <= now.monotonic) {
+            self.removal_at = Some(now.monotonic + Duration::from_secs(5));
+            self.commands.push_back(Command::ProposeRemoval);
+        }
+        self.settle(now);
+    }
+
+    /// Returns when [`Self::handle_timeout`] must be called next.
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        let connection = if self.abandoned {
+            None
+        } else {
+            self.connection.poll_timeout()
+        };
+        [connection, self.asks_again_at(), self.removal_at, self.idle_until]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Returns the next command.
+    pub fn poll_output(&mut self) -> Option<Command> {
+        self.commands.pop_front()
+    }
+
+    /// Finishes an input: handles the connection's events, proposes the resulting changes, and queues the
+    /// datagrams that may be sent.
+    fn settle(&mut self, now: Now) {
+        self.handle_events(now);
+        self.close_with_call(now);
+        self.handle_events(now);
+        self.propose(now);
+        self.watch_idle(now);
+        if self.abandoned {
+            return;
+        }
+        while let Some(datagram) = self.connection.poll_transmit(now.monotonic) {
+            // A restored connection begins with an acknowledgement, which a static peer does not expect.
+            if self.purpose != Purpose::Static {
+                self.transmit(datagram);
+            }
+        }
+        self.watch_acknowledgements(now);
+        let progress = self.connection.progress();
+        if self.state == TunnelState::Closing && !self.heard && progress.acknowledged == progress.queued {
+            self.heard = true;
+            self.commands.push_back(Command::Heard);
+        }
+    }
+
+    fn handle_events(&mut self, now: Now) {
+        while let Some(event) = self.connection.poll_extended_event() {
+            match event {
+                ExtendedEvent::Basic(event) => self.on_event(now, event),
+                ExtendedEvent::OutgoingCallRequested { peer, ocrq } => {
+                    self.on_outgoing_call_requested(now, peer, &ocrq)
+                }
+                ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
+                    self.on_outgoing_call_connected(now, local, peer, &occn)
+                }
+                ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
+                ExtendedEvent::SpeedsChanged { local, speeds } => self.on_speeds_changed(local, speeds),
+                ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
+                ExtendedEvent::PseudowireRefused(result) => {
+                    self.count(Occurrence::CallReceived);
+                    self.commands.push_back(Command::PseudowireRefused(result));
+                }
+                // The connection reports other kinds of event only if they have been enabled.
+                _ => {}
+            }
+        }
+    }
+
+    fn on_event(&mut self, now: Now, event: Event) {
+        match event {
+            Event::Established => {
+                self.say_brought();
+                self.held.push(Command::Established);
+            }
+            Event::CallRequested { peer, icrq } => self.on_call_requested(now, peer, &icrq),
+            Event::CallConnected { local, iccn } => self.on_call_connected(now, local, &iccn),
+            Event::CallClosed {
+                local: Some(session),
+                reason,
+                ..
+            } => self.on_call_closed(now, session, &reason),
+            Event::Closed(reason) => {
+                let own = std::mem::take(&mut self.end.reason);
+                self.end = End {
+                    terminate_cause: terminate_cause::of_tunnel(&reason, self.end.terminate_cause),
+                    reason: reason::of_tunnel(&reason, own),
+                };
+                self.close_reason = Some(reason.clone());
+                match self.purpose {
+                    Purpose::Access => self.report_unopened(&reason),
+                    Purpose::Switching => self.on_next_lns_closed(&reason),
+                    Purpose::Site | Purpose::Ethernet | Purpose::Static => self.on_site_closed(),
+                }
+                let failed = self.failed_logins(&reason);
+                self.drop_sessions();
+                self.changes.extend(failed);
+                self.held.push(Command::Closed(reason));
+            }
+            Event::Fault(fault) => self.on_fault(&fault),
+            Event::CallAnswered { local, peer } => self.on_call_answered(now, local, peer),
+            // These events need no handling. Everything that the row needs is in the connection's state.
+            Event::Finished
+            | Event::CallClosed { local: None, .. }
+            | Event::WanErrors { .. }
+            | Event::SetLinkInfo { .. } => {}
+        }
+    }
+
+    /// Stops all sessions. The table removes their rows when it applies the tunnel's new state.
+    fn drop_sessions(&mut self) {
+        for session in std::mem::take(&mut self.sessions) {
+            self.held.push(Command::StopSession(session));
+        }
+        self.waiting.clear();
+        self.site_calls.clear();
+        self.speeds.clear();
+        self.circuit_names.clear();
+        self.beginning_anew.clear();
+        self.ending.clear();
+        self.refusals.clear();
+        self.under_way.forget_all();
+        self.pseudowires.forget_all();
+        self.unsaid.clear();
+        self.changes.clear();
+    }
+
+    fn count(&mut self, occurrence: Occurrence) {
+        self.commands.push_back(Command::Count(occurrence));
+    }
+
+    /// Returns whether a control message has a lower Ns than expected. Acknowledgements are never duplicates.
+    fn is_repeat(&self, datagram: &[u8]) -> bool {
+        let behind = |ns: u16| ns.wrapping_sub(self.connection.progress().received) >= 0x8000;
+        control_ns(datagram).is_some_and(behind)
+    }
+
+    fn transmit(&mut self, datagram: Vec<u8>) {
+        let ns = control_ns(&datagram);
+        if let Some(ns) = ns {
+            let repeated = ns.wrapping_sub(self.next_to_send) >= 0x8000;
+            if repeated {
+                self.count(Occurrence::ControlRetransmitted);
+            } else {
+                self.next_to_send = ns.wrapping_add(1);
+            }
+            if self.is_held_back(&datagram, repeated) {
+                return self.count(Occurrence::CallHeld);
+            }
+        }
+        self.commands.push_back(Command::Transmit(datagram));
+        if let Some(ns) = ns {
+            self.start_after_occn(ns);
+        }
+    }
+
+    fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<End>) {
+        self.ending.remove(&session);
+        self.refusals.remove(&session);
+        self.site_calls.remove(&session);
+        self.speeds.remove(&session);
+        self.extensions.remove(&Some(session));
+        self.forget_circuit(session);
+        if self.sessions.remove(&session) {
+            self.resting.insert(session, now.monotonic + SESSION_ID_REST);
+            self.waiting.remove(&session);
+            self.beginning_anew.remove(&session);
+            self.under_way.forget(session);
+            self.pseudowires.forget(session);
+            let End {
+                terminate_cause,
+                reason,
+            } = end.into();
+            if self.unsaid.remove(&session) {
+                return;
+            }
+            let remove = RemoveSession {
+                session_id: session.get().into(),
+                terminate_cause,
+                reason: Some(reason),
+            };
+            self.changes.push_back(remove.into());
+            self.held.push(Command::StopSession(session));
+        }
+    }
+}
+
+fn put(row: SessionRow, replaces: Option<SessionKey>) -> SessionChange {
+    let row = Some(row);
+    PutSession { row, replaces }.into()
+}
+
+/// The Ns of a control message. A ZLB and an ACK have none of their own.
+fn control_ns(datagram: &[u8]) -> Option<u16> {
+    message_type(datagram).filter(|kind| *kind != ACK)?;
+    Some(u16::from_be_bytes([datagram[8], datagram[9]]))
+}
+
+/// The value of a control message's first AVP, which is its type and is never hidden.
+fn message_type(datagram: &[u8]) -> Option<u16> {
+    Some(u16::from_be_bytes(*datagram.get(18..)?.first_chunk()?))
+}

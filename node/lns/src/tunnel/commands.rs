@@ -1,0 +1,235 @@
+//! The commands and counters that a tunnel outputs, and the requests that its sessions send to it.
+
+use std::sync::Arc;
+
+use holdfast_cluster::Refusal;
+use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, SessionKey};
+use holdfast_cluster::records::{Caller, Reason, SessionRow};
+use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::iana::{call_result, error_code};
+use holdfast_protocol::message::{Cdn, Proxy};
+use holdfast_protocol::{CloseReason, SessionId};
+
+#[cfg(doc)]
+use super::Tunnel;
+use crate::address_reuse::Inherited;
+use crate::reason::End;
+use crate::rows::expiry::ExpiryChange;
+
+/// An output of the tunnel. The caller must execute the commands in order.
+#[derive(Debug)]
+pub enum Command {
+    /// Send this datagram to the peer.
+    Transmit(Vec<u8>),
+    /// Propose this change, and pass the result to [`Tunnel::handle_verdict`].
+    Propose(Arc<ChangeTunnel>),
+    /// Propose this change together with these changes of extension lists.
+    ProposeExtended(Arc<ChangeTunnel>, Vec<ExtensionChange>),
+    /// Propose the removal of the tombstone, and pass the result to [`Tunnel::handle_removal`].
+    ProposeRemoval,
+    /// Start the actor of a connected call whose row has been accepted.
+    StartSession {
+        /// The local session ID.
+        session: SessionId,
+        /// The accepted row.
+        row: Arc<SessionRow>,
+        /// The ICCN's proxy AVPs. They are not stored in the row, because they contain passwords.
+        proxy: Option<Box<Proxy>>,
+    },
+    /// Stop the actor of a session that has ended. It must send nothing more.
+    StopSession(SessionId),
+    /// The peer has sent a CDN for this session. The removal is not committed yet.
+    ClearedByPeer(SessionId),
+    /// This many of the peer's messages were skipped after ride-through.
+    Skipped(u16),
+    /// Start the audit of the sessions, or start it again.
+    Audit,
+    /// The row that a session proposed has been accepted.
+    SessionAccepted {
+        /// The local session ID.
+        session: SessionId,
+        /// The serial number of the session's request.
+        serial: u32,
+    },
+    /// The outbound call of a switched session has failed before it had a row.
+    NotBrought {
+        /// The inbound leg to notify.
+        caller: Caller,
+        /// Why the call failed.
+        reason: Reason,
+    },
+    /// An L2TPv3 call was refused with this CDN, before it was matched to a `[[pseudowire]]`.
+    PseudowireRefused(ResultCode),
+    /// A call was refused before it was stored. The row holds the line details from the request.
+    CallRefused(Box<SessionRow>, Reason),
+    /// Either side has refused the tunnel after the SCCRP.
+    TunnelRefused(Reason),
+    /// The row of an open Ethernet pseudowire is accepted.
+    CircuitUp(SessionId),
+    /// The tunnel is up.
+    Established,
+    /// The tunnel is down; a tombstone stays.
+    Closed(CloseReason),
+    /// The peer has acknowledged our StopCCN.
+    Heard,
+    /// Request a new generation from the table, which invalidates all pending proposals. Pass the result to
+    /// [`Tunnel::take_life`].
+    TakeLife,
+    /// The table refused a change of this session. Other sessions are unaffected.
+    Refused(Box<RefusedSession>),
+    /// Another actor or owner has taken over. Discard this instance and restore the tunnel from its row.
+    Rebirth(String),
+    /// The tombstone has been removed.
+    Finished,
+    /// Increment a counter.
+    Count(Occurrence),
+}
+
+/// A session whose change the table has refused.
+#[derive(Debug)]
+pub struct RefusedSession {
+    /// The local session ID.
+    pub session: SessionId,
+    /// The user name in the refused row, or empty if there was none yet.
+    pub user: Vec<u8>,
+    /// Why the table refused the change.
+    pub refusal: Refusal,
+    /// The session's committed row. The session must restart from it and then send
+    /// [`SessionRequest::BegunAnew`]. `None` if there is no connected row, in which case the call is being
+    /// cleared.
+    pub row: Option<Arc<SessionRow>>,
+}
+
+/// A tunnel event that is counted in the metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occurrence {
+    /// A control message arrived.
+    ControlReceived,
+    /// A duplicate control message arrived.
+    ControlDuplicate,
+    /// The peer had received messages that the recovered table lacks.
+    CaughtUp,
+    /// A control message was dropped: malformed header, out of window, not for this tunnel.
+    ControlDropped,
+    /// A control message was retransmitted.
+    ControlRetransmitted,
+    /// An L2TPv3 control message was dropped because of its digest.
+    DigestRefused(holdfast_protocol::v3::DigestError),
+    /// The peer requested a call.
+    CallReceived,
+    /// The peer requested an outgoing call (OCRQ).
+    OutgoingCallReceived,
+    /// A call is refused.
+    CallRefused(CallRefusal),
+    /// An ICRP was held back, because the tunnel's group is being handed over.
+    CallHeld,
+    /// A call ended before its ICCN.
+    CallAbandoned,
+    /// The LAC has reported new speeds for a call.
+    SpeedUpdate,
+    /// A message was invalid, and was handled as the RFC requires.
+    Fault,
+}
+
+/// Why a call is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallRefusal {
+    /// The node is shutting down.
+    ShuttingDown,
+    /// The session table cannot grow.
+    DiskFull,
+    /// The node has no TUN device, so it cannot forward subscriber traffic.
+    NoTun,
+    /// The configuration does not allow the LAC, or not any more.
+    NotAllowed,
+    /// The cluster's session limit is reached.
+    NodeSessions,
+    /// The LAC profile's session limit is reached.
+    ProfileSessions,
+    /// The tunnel's session limit is reached.
+    TunnelSessions,
+    /// No session id is free (S-82).
+    NoSessionId,
+    /// The LAC's profile allows no outgoing calls.
+    OutgoingCallsOff,
+    /// The LAC's profile allows no outgoing calls to this number.
+    NumberNotAllowed,
+}
+
+impl CallRefusal {
+    /// Returns the error message for the CDN.
+    pub const fn text(self) -> &'static str {
+        self.answer().1
+    }
+
+    /// The result code that refuses an ICRQ.
+    pub fn incoming_result(self) -> ResultCode {
+        let (error, text) = self.answer();
+        ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
+    }
+
+    /// The result code that refuses an OCRQ (RFC 2661 §4.4.2). A limit on sessions is reported as a busy line.
+    pub(super) fn outgoing_result(self) -> ResultCode {
+        let result = match self {
+            Self::NodeSessions | Self::ProfileSessions | Self::TunnelSessions | Self::NoSessionId => {
+                call_result::BUSY
+            }
+            Self::ShuttingDown | Self::NoTun | Self::DiskFull => call_result::NO_FACILITIES_TEMPORARY,
+            Self::NotAllowed => call_result::ADMINISTRATIVE,
+            Self::OutgoingCallsOff => call_result::NO_FACILITIES_PERMANENT,
+            Self::NumberNotAllowed => call_result::INVALID_DESTINATION,
+        };
+        ResultCode::with_error(result, error_code::NONE, self.text())
+    }
+
+    /// Error code (with result 2) and text for the LAC.
+    const fn answer(self) -> (u16, &'static str) {
+        match self {
+            Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
+            Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
+            Self::NotAllowed => (
+                error_code::TRY_ANOTHER,
+                "this LNS does not accept calls from this LAC",
+            ),
+            Self::DiskFull => (error_code::NO_RESOURCES, "disk full"),
+            Self::NodeSessions => (error_code::NO_RESOURCES, "session limit of the cluster reached"),
+            Self::ProfileSessions => (error_code::NO_RESOURCES, "session limit of the LAC reached"),
+            Self::TunnelSessions => (error_code::NO_RESOURCES, "session limit of the tunnel reached"),
+            Self::NoSessionId => (error_code::NO_RESOURCES, "no free session ID"),
+            Self::OutgoingCallsOff => (error_code::NONE, "outgoing calls from this LAC are switched off"),
+            Self::NumberNotAllowed => (error_code::NONE, "this LAC may not call this number"),
+        }
+    }
+}
+
+/// A request from a session to its tunnel.
+#[derive(Debug)]
+pub enum SessionRequest {
+    /// Commit this row. `serial` comes back in [`Command::SessionAccepted`].
+    Put {
+        /// The session's serial number for this request.
+        serial: u32,
+        /// The new row.
+        row: Box<SessionRow>,
+        /// A stale session of the same user that this session replaces.
+        replaces: Option<SessionKey>,
+        /// The row's networks that are still in hold-down for another user.
+        inherits: Vec<Inherited>,
+        /// Committed together with the row.
+        expiry: ExpiryChange,
+    },
+    /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
+    BegunAnew,
+    /// The link is terminating. Use this reason if the LAC clears the call first.
+    Ending(End),
+    /// The login was rejected, but the subscriber may retry. Use this reason if the LAC clears the call now.
+    /// `None` withdraws the reason.
+    Refused(Option<Reason>),
+    /// Clear the call.
+    End {
+        /// The CDN to send to the peer.
+        cdn: Cdn,
+        /// The cause and reason for accounting and the history.
+        end: End,
+    },
+}

@@ -1,0 +1,532 @@
+//! Tests of outbound tunnels, with this side as the LAC and a `protocol` connection as the LNS.
+
+use std::time::Duration;
+
+use holdfast_cluster::Life;
+use holdfast_cluster::commands::session_change::Change;
+use holdfast_protocol::avp::Context;
+use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::message::{Iccn, Icrq, Proxy};
+use holdfast_protocol::{Event, Secret};
+
+use super::super::{Birth, CallRefusal, Occurrence};
+use super::*;
+
+const NOW: Now = Now {
+    monotonic: Duration::from_secs(100),
+    table_ms: 50_000,
+    elapsed_ms: 0,
+};
+const PASSWORD: &[u8] = b"open sesame";
+
+fn settings(secret: Option<&str>) -> Settings {
+    Settings {
+        secret: secret.map(Secret::new),
+        challenge: secret.map(|_| [7; 16]),
+        ..Settings::default()
+    }
+}
+
+fn id(id: u16) -> SessionId {
+    SessionId::new(id).expect("not zero")
+}
+
+fn caller(session: u32) -> Caller {
+    Caller {
+        tunnel_id: 5,
+        session_id: session,
+        attempt: 1,
+    }
+}
+
+fn bring(session: u32) -> Bring {
+    let icrq = Icrq {
+        assigned_session_id: id(1),
+        call_serial: session,
+        bearer_type: None,
+        physical_channel: None,
+        calling_number: Some(b"0301234567".to_vec()),
+        called_number: None,
+        sub_address: None,
+        vendor_avps: Vec::new(),
+    };
+    let mut proxy = Proxy::default();
+    proxy.authen_response = Some(PASSWORD.to_vec());
+    let dial = Dial {
+        icrq,
+        iccn: Iccn {
+            proxy,
+            ..Iccn::default()
+        },
+        random_vector: Some([9; 16]),
+    };
+    Bring {
+        caller: caller(session),
+        dial,
+    }
+}
+
+/// Both ends of a tunnel, and the changes that the table has accepted from our end.
+struct Pair {
+    ours: Tunnel,
+    theirs: Option<Connection>,
+    secret: Option<&'static str>,
+    rows: Vec<SessionRow>,
+    removed: Vec<Reason>,
+    not_brought: Vec<Caller>,
+    /// All datagrams that we sent, concatenated.
+    sent: Vec<u8>,
+    /// The port from which the other LNS answers.
+    port: u16,
+    /// The first row, with any later update of `peer_window`.
+    row: TunnelRow,
+}
+
+impl Pair {
+    fn new(secret: Option<&'static str>) -> Self {
+        let tunnel = TunnelId::new(7).expect("not zero");
+        let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
+        let row = first_row(NOW, settings(secret), tunnel, "next", (None, endpoint), None);
+        let row = TunnelRow { revision: 1, ..row };
+        Self {
+            ours: born(&row, &[], secret),
+            theirs: None,
+            secret,
+            rows: Vec::new(),
+            removed: Vec::new(),
+            not_brought: Vec::new(),
+            sent: Vec::new(),
+            port: 1701,
+            row,
+        }
+    }
+
+    /// Exchanges messages until both ends are idle. Returns the remote LNS's events.
+    fn talk(&mut self) -> Vec<Event> {
+        let mut events = Vec::new();
+        loop {
+            let commands: Vec<Command> = std::iter::from_fn(|| self.ours.poll_output()).collect();
+            if commands.is_empty() {
+                return events;
+            }
+            for command in commands {
+                match command {
+                    Command::Transmit(datagram) => self.hear(&datagram, &mut events),
+                    Command::Propose(change) => {
+                        let window = change.update.as_ref().and_then(|update| update.peer_window);
+                        self.row.peer_window = window.unwrap_or(self.row.peer_window);
+                        for change in change
+                            .sessions
+                            .iter()
+                            .filter_map(|session| session.change.clone())
+                        {
+                            match change {
+                                Change::Put(put) => self.rows.extend(put.row),
+                                Change::Remove(remove) => self.removed.extend(remove.reason),
+                            }
+                        }
+                        self.ours.handle_verdict(NOW, change.revision, None);
+                    }
+                    Command::NotBrought { caller, .. } => self.not_brought.push(caller),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn hear(&mut self, datagram: &[u8], events: &mut Vec<Event>) {
+        self.sent.extend_from_slice(datagram);
+        match &mut self.theirs {
+            Some(theirs) => theirs
+                .handle_input(NOW.monotonic, datagram)
+                .expect("it is for them"),
+            None => {
+                let Ok(Packet::Control(packet)) = header::decode(datagram) else {
+                    panic!("a control message");
+                };
+                let Ok(Message::Sccrq(sccrq)) = Message::decode(packet.body, &Default::default()) else {
+                    panic!("an SCCRQ");
+                };
+                let local = TunnelId::new(9).expect("not zero");
+                let theirs = Connection::respond(settings(self.secret), NOW.monotonic, local, &sccrq);
+                self.theirs = Some(theirs.expect("it takes the tunnel"));
+            }
+        }
+        self.answer(events);
+    }
+
+    fn answer(&mut self, events: &mut Vec<Event>) {
+        let Some(theirs) = &mut self.theirs else { return };
+        while let Some(event) = theirs.poll_event() {
+            if let Event::CallRequested { peer, .. } = &event {
+                let next = id(40 + theirs.call_count() as u16);
+                theirs
+                    .accept_call(NOW.monotonic, *peer, next)
+                    .expect("it is there");
+            }
+            events.push(event);
+        }
+        theirs.accept(NOW.monotonic, theirs.progress());
+        while let Some(datagram) = theirs.poll_transmit(NOW.monotonic) {
+            self.ours.handle_input_from(NOW, lns_at(self.port), &datagram);
+        }
+    }
+
+    fn theirs(&mut self) -> &mut Connection {
+        self.theirs.as_mut().expect("it has been called")
+    }
+}
+
+fn born(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
+    let birth = Birth {
+        v3: None,
+        row,
+        sessions,
+        life: Life::new(1),
+        seed: 1.into(),
+        accounting_prefix: 1,
+        max_sessions: 2,
+    };
+    Tunnel::born(NOW, settings(secret), &birth)
+}
+
+fn lns_at(port: u16) -> SocketAddr {
+    ([192, 0, 2, 7], port).into()
+}
+
+#[test]
+fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
+    let mut pair = Pair::new(Some("hunter2"));
+    let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 0, 0, 0];
+    pair.ours.handle_input_from(NOW, lns_at(999), &zlb);
+    assert_eq!(pair.ours.dialled_peer(), Some(lns_at(1701)));
+    pair.port = 40_001;
+    pair.ours.bring(NOW, bring(1));
+    assert!(pair.talk().iter().any(is_connected));
+    assert_eq!(rows::peer(&pair.row), Some(lns_at(40_001)));
+    pair.port = 40_002;
+    pair.ours.bring(NOW, bring(2));
+    assert!(
+        !pair.talk().iter().any(is_connected),
+        "the port changes only once"
+    );
+    assert_eq!(pair.ours.dialled_peer(), Some(lns_at(40_001)));
+}
+
+#[test]
+fn the_row_keeps_the_endpoint_that_was_dialled() {
+    let tunnel = TunnelId::new(7).expect("not zero");
+    let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
+    assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
+    let name = "lns.example:1701".parse().expect("a name");
+    note_endpoint(&mut row, &name);
+    assert_eq!(dialled_endpoint(&row), Some(name));
+}
+
+#[test]
+fn a_tunnel_stalls_while_a_message_is_unacknowledged_and_keeps_its_sessions() {
+    let mut pair = Pair::new(None);
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED_HALF_OPEN));
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    // From here on, the peer's acknowledgements are lost.
+    pair.port = 999;
+    pair.ours.bring(NOW, bring(2));
+    pair.talk();
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED));
+    let [high, low] = pair.ours.next_to_send.to_be_bytes();
+    let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 2, high, low];
+    pair.ours.handle_input_from(NOW, lns_at(1701), &zlb);
+    assert_eq!(pair.ours.stalls_at(), None);
+    assert_eq!(pair.removed, []);
+}
+
+fn is_connected(event: &Event) -> bool {
+    matches!(event, Event::CallConnected { .. })
+}
+
+#[test]
+fn s_200_a_call_that_waits_for_its_tunnel_is_brought_once_that_is_open() {
+    let mut pair = Pair::new(Some("hunter2"));
+    pair.ours.bring(NOW, bring(1));
+    assert!(
+        pair.rows.is_empty(),
+        "the table takes no call of a tunnel that is not open"
+    );
+    let events = pair.talk();
+    assert!(events.iter().any(is_connected), "{events:?}");
+    let states: Vec<_> = pair
+        .rows
+        .iter()
+        .map(|row| (row.state(), row.peer_session_id))
+        .collect();
+    assert_eq!(
+        states,
+        [(SessionState::WaitConnect, 0), (SessionState::Connected, 40)]
+    );
+    assert!(
+        pair.rows
+            .iter()
+            .all(|row| row.caller == Some(caller(1)) && row.calling_number == b"0301234567")
+    );
+}
+
+#[test]
+fn s_201_a_password_goes_along_hidden_or_not_at_all() {
+    for secret in [Some("hunter2"), None] {
+        let mut pair = Pair::new(secret);
+        pair.ours.bring(NOW, bring(1));
+        let events = pair.talk();
+        let told = events.iter().find_map(|event| match event {
+            Event::CallConnected { iccn, .. } => Some(iccn.proxy.authen_response.clone()),
+            _ => None,
+        });
+        assert_eq!(told.expect("connected"), secret.map(|_| PASSWORD.to_vec()));
+        assert!(!pair.sent.windows(PASSWORD.len()).any(|part| part == PASSWORD));
+    }
+}
+
+#[test]
+fn s_202_the_words_of_the_other_lns_are_kept_for_the_lac() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    let cdn = Cdn::new(ResultCode::with_error(2, 4, "no address left"));
+    pair.theirs()
+        .close_call(NOW.monotonic, id(40), cdn.clone())
+        .expect("it is there");
+    pair.answer(&mut Vec::new());
+    pair.talk();
+    let [reason] = &pair.removed[..] else {
+        panic!("{:?}", pair.removed);
+    };
+    assert_eq!(reason.why(), Why::OnwardCleared);
+    assert_eq!(crate::switching::relayed_avps::cdn(reason).result, cdn.result);
+}
+
+#[test]
+fn s_203_an_lns_that_never_answers_is_told_of_to_whoever_waits() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    pair.ours
+        .close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
+    while let Some(command) = pair.ours.poll_output() {
+        match command {
+            Command::Propose(change) => pair.ours.handle_verdict(NOW, change.revision, None),
+            Command::NotBrought { caller, reason } => {
+                assert_eq!(reason.why(), Why::OnwardSilent);
+                pair.not_brought.push(caller);
+            }
+            _ => {}
+        }
+    }
+    assert_eq!(pair.not_brought, [caller(1)]);
+}
+
+#[test]
+fn s_204_a_new_owner_gives_up_what_was_not_answered_and_keeps_the_rest() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    let [waiting, connected] = &pair.rows[..] else {
+        panic!("{:?}", pair.rows);
+    };
+    let waiting = SessionRow {
+        session_id: connected.session_id ^ 1,
+        ..waiting.clone()
+    };
+    let row = TunnelRow {
+        tunnel_id: 7,
+        peer_tunnel_id: 9,
+        peer_window: 16,
+        state: TunnelState::Established.into(),
+        dialled: true,
+        ..TunnelRow::default()
+    };
+    let mut sessions = [waiting.clone(), connected.clone()];
+    sessions.sort_by_key(|row| row.session_id);
+    let mut ours = born(&row, &sessions.map(std::sync::Arc::new), None);
+    let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
+    assert!(
+        !commands
+            .iter()
+            .any(|command| matches!(command, Command::StartSession { .. })),
+        "no PPP here"
+    );
+    let removed = commands.iter().find_map(|command| match command {
+        Command::Propose(change) => change.sessions.first().map(|session| session.id()),
+        _ => None,
+    });
+    assert_eq!(removed, Some(waiting.id()));
+}
+
+#[test]
+fn s_205_who_is_asked_to_take_calls_brings_none() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    let dial = bring(2).dial;
+    pair.theirs()
+        .place_call(NOW.monotonic, id(41), dial)
+        .expect("the tunnel is open");
+    pair.answer(&mut Vec::new());
+    let refused = std::iter::from_fn(|| pair.ours.poll_output()).any(|command| {
+        matches!(
+            command,
+            Command::Count(Occurrence::CallRefused(CallRefusal::NotAllowed))
+        )
+    });
+    assert!(refused);
+}
+
+#[test]
+fn a_tunnel_takes_so_many_calls_and_no_more() {
+    let mut pair = Pair::new(None);
+    for session in 1..=3 {
+        pair.ours.bring(NOW, bring(session));
+    }
+    pair.talk();
+    assert_eq!(pair.not_brought, [caller(3)]);
+}
+
+#[test]
+fn s_206_who_hangs_up_before_the_tunnel_is_open_leaves_nothing() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    let ids = (TunnelId::new(5).expect("not zero"), id(1));
+    pair.ours.give_up_brought(NOW, ids);
+    let events = pair.talk();
+    assert!(
+        !events
+            .iter()
+            .any(|event| matches!(event, Event::CallRequested { .. })),
+        "{events:?}"
+    );
+    assert!(pair.rows.is_empty() && pair.removed.is_empty());
+}
+
+#[test]
+fn a_tunnel_of_ours_without_calls_is_closed_after_a_while() {
+    let mut pair = Pair::new(None);
+    pair.ours.bring(NOW, bring(1));
+    pair.talk();
+    assert_eq!(pair.ours.idle_until, None);
+    pair.theirs()
+        .close_call(NOW.monotonic, id(40), Cdn::new(ResultCode::new(3)))
+        .expect("it is there");
+    pair.answer(&mut Vec::new());
+    pair.talk();
+    let until = pair.ours.idle_until.expect("nobody is there");
+    assert!(pair.ours.poll_timeout() <= Some(until));
+    for (monotonic, state) in [
+        (until - Duration::from_millis(1), TunnelState::Established),
+        (until, TunnelState::Closing),
+    ] {
+        pair.ours.handle_timeout(Now { monotonic, ..NOW });
+        assert_eq!(pair.ours.state(), state);
+    }
+    pair.ours.bring(NOW, bring(2));
+    let not_brought = std::iter::from_fn(|| pair.ours.poll_output()).find_map(|command| match command {
+        Command::NotBrought { reason, .. } => Some(reason),
+        _ => None,
+    });
+    assert_eq!(not_brought, Some(Reason::default()), "he asks again at once");
+}
+
+fn site() -> Site {
+    Site {
+        name: "berlin".to_owned(),
+        ..Site::default()
+    }
+}
+
+#[test]
+fn s_208_who_loses_the_tie_leaves_without_a_word() {
+    let tunnel = TunnelId::new(7).expect("not zero");
+    let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
+    let with = |tie_breaker| Settings {
+        tie_breaker: Some(tie_breaker),
+        ..settings(None)
+    };
+    let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
+    assert_eq!(tie_breaker(&row), Some(5), "a new owner knows it, too");
+    for (theirs, stays) in [(4, false), (6, true)] {
+        let birth = Birth {
+            v3: None,
+            row: &TunnelRow {
+                revision: 1,
+                ..row.clone()
+            },
+            sessions: &[],
+            life: Life::new(1),
+            seed: 1.into(),
+            accounting_prefix: 1,
+            max_sessions: 2,
+        };
+        let mut ours = Tunnel::born(NOW, with(5), &birth);
+        ours.dial_out(NOW, site(), None);
+        while ours.poll_output().is_some() {}
+        let Ok(Message::Sccrq(mut sccrq)) =
+            Message::decode(&row.unacknowledged[0].octets[12..], &Context::default())
+        else {
+            panic!("it begins with an SCCRQ");
+        };
+        sccrq.tie_breaker = Some(theirs);
+        ours.cross(NOW, &sccrq);
+        let said: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
+        assert!(
+            !said.iter().any(|command| matches!(command, Command::Transmit(_))),
+            "{said:?}"
+        );
+        assert_eq!(ours.state() == TunnelState::HalfOpen, stays, "{theirs}");
+    }
+}
+
+#[test]
+fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
+    let mut pair = Pair::new(Some("hunter2"));
+    pair.ours.dial_out(NOW, site(), None);
+    assert!(pair.talk().iter().any(is_connected));
+    let row = pair.rows.last().expect("it is in the table").clone();
+    assert_eq!(
+        (row.state(), row.site.as_deref()),
+        (SessionState::Connected, Some(&site()))
+    );
+    // A new owner resumes the call and does not place a second one.
+    let tunnel = TunnelRow {
+        state: TunnelState::Established.into(),
+        revision: 9,
+        ns: 3,
+        nr: 2,
+        unacknowledged: Vec::new(),
+        ..first_row(
+            NOW,
+            settings(None),
+            pair.ours.id(),
+            "berlin",
+            (None, SocketAddr::from(([192, 0, 2, 7], 1701))),
+            None,
+        )
+    };
+    let mut heir = born(&tunnel, &[row.into()], None);
+    heir.dial_out(NOW, site(), None);
+    let commands: Vec<Command> = std::iter::from_fn(|| heir.poll_output()).collect();
+    let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
+    let changes = commands
+        .iter()
+        .any(|command| matches!(command, Command::Propose(_)));
+    assert!(is_first && !changes, "{commands:?}");
+    // The remote LNS clears the call, so the tunnel is closed.
+    let call = id(40);
+    pair.theirs()
+        .close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3)))
+        .expect("it is there");
+    pair.answer(&mut Vec::new());
+    pair.talk();
+    let reason = pair.removed.first().expect("the session is gone");
+    assert_eq!(reason.why(), Why::SiteCleared);
+    assert!(matches!(
+        pair.ours.state(),
+        TunnelState::Closing | TunnelState::Closed
+    ));
+}

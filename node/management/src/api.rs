@@ -1,0 +1,47 @@
+//! The management API on the control socket, a Unix socket whose file permissions are the access control.
+//!
+//! Both directions carry one JSON object per line. The server turns each request into a call to a [`Backend`], and the
+//! `holdfast` subcommands use the client.
+
+mod address_history;
+mod aggregate;
+mod audit;
+pub mod client;
+pub mod cluster;
+mod condition;
+mod finalization;
+mod line_quality;
+pub mod listener;
+mod pseudowire;
+mod radius_attributes;
+pub mod server;
+mod sessions;
+mod site;
+mod status;
+mod table_failure;
+#[cfg(test)]
+mod tests;
+pub mod types;
+pub mod why;
+
+pub use address_history::{HolderReport, Tenure};
+pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
+pub use client::{Client, ClientError};
+pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};
+pub use condition::{Condition, ConditionCode};
+pub use finalization::{Finalized, PendingFinalization};
+pub use line_quality::{
+    EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Trouble, WorstLine,
+};
+pub use listener::{BindError, Listener};
+pub use pseudowire::EthernetInfo;
+pub use radius_attributes::AttributeCount;
+pub use server::{Backend, serve};
+pub use site::SiteInfo;
+pub use table_failure::TableFailure;
+pub use types::{
+    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, LineLimit, Page, PoolStatus,
+    PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus,
+    StateCount, StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
+};
+pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

@@ -1,0 +1,100 @@
+//! The audit log, which records the Unix user who requested a subscriber's data or changed something through
+//! the control socket.
+
+use std::fs;
+
+use holdfast_telemetry::logging::Escaped;
+use nix::unistd::{Uid, User};
+use tokio::net::UnixStream;
+
+use super::ClusterOrder;
+use super::types::Request;
+
+const LOG_TARGET: &str = "holdfast::api::audit";
+
+/// The value of `/proc/PID/loginuid` for a process outside any login session.
+const NOBODY: u32 = u32::MAX;
+
+/// The user and process at the other end of a control socket connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Operator {
+    uid: u32,
+    process: Option<i32>,
+}
+
+impl Operator {
+    /// Reads the peer credentials of the socket from the kernel.
+    pub fn of(stream: &UnixStream) -> Option<Self> {
+        let peer = stream.peer_cred().ok()?;
+        Some(Self {
+            uid: peer.uid(),
+            process: peer.pid(),
+        })
+    }
+
+    /// Returns the operator's login name, even after `sudo` or `su`. May block on a directory service.
+    fn name(self) -> String {
+        let logged_in = self.process.and_then(|pid| {
+            let uid = fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?;
+            uid.trim().parse().ok().filter(|uid| *uid != NOBODY)
+        });
+        let uid = logged_in.unwrap_or(self.uid);
+        match User::from_uid(Uid::from_raw(uid)) {
+            Ok(Some(user)) => user.name,
+            _ => format!("uid {uid}"),
+        }
+    }
+}
+
+/// Logs a request that concerns a subscriber or changes something.
+pub fn note(operator: Option<Operator>, request: &Request) {
+    let (what, who) = match request {
+        Request::Why { who, all: false } => {
+            ("asked why a subscriber is offline or has problems", who.clone())
+        }
+        Request::Why { who, all: true } => ("exported the data of a user", who.clone()),
+        Request::Holder { address, at_unix_s } => (
+            "asked which subscriber had an address",
+            format!("{address} at {at_unix_s}"),
+        ),
+        Request::Series {
+            of: super::Subject::Session(id),
+            ..
+        } => ("looked at the graph of a line", id.to_string()),
+        Request::Series {
+            of: super::Subject::Line { user, .. },
+            ..
+        } => ("looked at the graph of a line", user.clone()),
+        Request::Find { who } => ("searched for sessions", who.clone()),
+        Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
+        Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),
+        Request::Forget { user } => ("deleted the call history of a user", user.clone()),
+        Request::Sessions { user: Some(user) } => ("searched for sessions", user.clone()),
+        Request::Disconnect { id } => ("disconnected a session or tunnel", id.to_string()),
+        Request::Sessions { user: None } => ("listed all sessions", String::new()),
+        Request::Reload => ("reloaded the configuration", String::new()),
+        Request::Finalize => ("asked to finalize the upgrade", String::new()),
+        Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
+        Request::Shutdown { .. } => ("stopped the node", String::new()),
+        Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
+        // `TakeTurn` is not logged, because a node repeats it while it waits for the restart lock.
+        Request::Cluster { order }
+            if !matches!(
+                order,
+                ClusterOrder::Show | ClusterOrder::TakeTurn { .. } | ClusterOrder::Promote { force: false }
+            ) =>
+        {
+            ("changed the cluster", serde_json::json!(order).to_string())
+        }
+        _ => return,
+    };
+    let reason = match request {
+        Request::Trace { packets, .. } if !packets.is_empty() => Some(packets.clone()),
+        _ => None,
+    };
+    tokio::task::spawn_blocking(move || {
+        let operator = operator.map_or_else(|| "unknown".to_owned(), Operator::name);
+        let reason = reason.map(|reason| Escaped(reason.as_bytes()).to_string());
+        tracing::info!(target: LOG_TARGET, operator, reason, who = %Escaped(who.as_bytes()), "an operator {what}");
+    });
+}

@@ -1,0 +1,83 @@
+//! Detects whether a session's filters keep the subscriber in a walled garden.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::rule::{ACK, SYN};
+use holdfast_dataplane::filter::{Direction, Filter, Flow};
+use holdfast_dataplane::ip::TCP;
+
+/// Sample addresses that represent any Internet host. No packet is sent to them. Each family has two, far
+/// apart, so that a rule that happens to block one does not change the result.
+const HOSTS_V4: [Ipv4Addr; 2] = [Ipv4Addr::new(44, 201, 97, 13), Ipv4Addr::new(181, 57, 203, 77)];
+const HOSTS_V6: [Ipv6Addr; 2] = [
+    Ipv6Addr::new(0x2c0f, 0x9d71, 0, 0, 0, 0, 0, 0x4d),
+    Ipv6Addr::new(0x2803, 0x57e3, 0, 0, 0, 0, 0, 0x4d),
+];
+/// Sample ports that represent any port.
+const PORTS: [u16; 2] = [23_917, 51_283];
+
+/// Whether the filter stops a connection from `subscriber` to a host and port that none of its rules names.
+pub fn denies_by_default(filter: &Filter, subscriber: IpAddr) -> bool {
+    let hosts = match subscriber {
+        IpAddr::V4(_) => HOSTS_V4.map(IpAddr::V4),
+        IpAddr::V6(_) => HOSTS_V6.map(IpAddr::V6),
+    };
+    let [far, near] = PORTS;
+    !hosts.into_iter().any(|host| {
+        filter.passes(Direction::In, &segment((subscriber, near), (host, far), SYN))
+            && filter.passes(
+                Direction::Out,
+                &segment((host, far), (subscriber, near), SYN | ACK),
+            )
+    })
+}
+
+fn segment(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
+    Flow {
+        source: from.0,
+        destination: to.0,
+        protocol: TCP,
+        transport: Transport::Tcp {
+            source: from.1,
+            destination: to.1,
+            flags,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_dataplane::filter::Answer;
+
+    use super::*;
+    use crate::samples::filters::filter;
+
+    #[test]
+    fn a_list_of_exceptions_is_a_garden_and_a_list_of_blocks_is_not() {
+        for (rules, is_garden) in [
+            (&[][..], false),
+            (&["permit both ip from any to 192.0.2.0/24"], true),
+            (&["permit both tcp from any to any 443"], true),
+            (
+                &["permit in ip from any to 192.0.2.1", "deny in ip from any to any"],
+                true,
+            ),
+            (&["deny out ip from any to any"], true),
+            (&["deny in tcp from any to any 25"], false),
+            (&["deny in ip from any to 128.0.0.0/1"], false),
+            (&["deny out tcp from any to any setup"], false),
+            (
+                &["deny in tcp from any to any 25", "permit both ip from any to any"],
+                false,
+            ),
+        ] {
+            let filter = filter(rules, Answer::Silence);
+            assert_eq!(
+                denies_by_default(&filter, [100, 64, 0, 9].into()),
+                is_garden,
+                "{rules:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The history of ended calls, for subscriber support. It is stored on this node's disk, and can be searched by user
+//! name, calling number, address or LAC.
+//!
+//! ```text
+//!   table's thread, actors --Event--> HistoryWriter (a thread) --Record--> log line, Disk
+//!   "holdfast why" --> Reader --> Index --> the blocks of the Disk that may match
+//! ```
+//!
+//! Every node learns of every session's end through the session table, so each has the whole history since it joined or
+//! last lost its disk. Attempts that never became a session, such as those of a LAC that no profile allows, are sent to
+//! the other members separately.
+
+mod backups;
+mod compaction;
+mod disk;
+mod index;
+mod record;
+mod refusals;
+mod search;
+mod session_log;
+mod writer;
+
+pub use disk::Disk;
+pub use record::Record;
+pub use search::{Matches, Reader};
+pub use writer::{CallEvent, History, expire, look};

@@ -1,0 +1,288 @@
+//! Erases ended sessions from the session table's files, after `forget` and once a day.
+//!
+//! The Raft log contains a user name until it is compacted. The table itself also keeps the name for a while
+//! after the session has ended: as the last user of an address in hold-down, and in pending accounting
+//! records. One *round* therefore compacts up to three times: immediately, when the hold-down has ended, and
+//! when those records have been delivered.
+//!
+//! A file holds the time of the next round, so that a restart does not lose it. The file contains no user
+//! names, so a node that restarts during the round for a `forget` erases the last users of all free addresses
+//! instead.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
+use holdfast_cluster::replica::Replica;
+use holdfast_io::clock;
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::throttled;
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+const LOG_TARGET: &str = "holdfast::history::compaction";
+
+/// The file in the data directory that holds the time of the next round, in seconds since 1970.
+const FILE: &str = "compaction-due";
+/// The time between two rounds.
+const INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// How often the progress is checked. It also limits how many snapshots a series of `forget` commands causes.
+const POLL: Duration = Duration::from_secs(1);
+/// The maximum number of user names to erase in one round. Above it, the last users of all free addresses are
+/// erased.
+const NAMES_MAX: usize = 10_000;
+
+/// Schedules and runs this node's compaction rounds.
+#[derive(Debug)]
+pub(super) struct Compaction {
+    file: PathBuf,
+    state: Mutex<State>,
+    /// Wakes [`Self::run`] between rounds.
+    requested: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The Unix time at which the next round starts.
+    due: Duration,
+    round: Option<Round>,
+    /// Counts the rounds that were started.
+    started: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Round {
+    stage: Stage,
+    /// The user names to erase, in lower case.
+    names: Arc<BTreeSet<Vec<u8>>>,
+    /// Added to the age of each free address, because table time does not advance while a node is stopped.
+    overdue: Duration,
+}
+
+/// What the next compaction waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Start,
+    /// Waits for the table time `until_ms`, when the hold-down has ended for all addresses that were free at
+    /// the start of the round. The accounting records pending at the start have sequence numbers below
+    /// `owed`.
+    Hold {
+        until_ms: u64,
+        owed: u64,
+    },
+    Accounting {
+        owed: u64,
+    },
+    /// No further compaction is needed, but the last one may still be running.
+    Last,
+    Done,
+}
+
+impl Compaction {
+    /// Loads the time of the next round from the data directory.
+    pub(super) fn load(data_dir: &Path, now: Duration) -> Self {
+        let file = data_dir.join(FILE);
+        let due = match fs::read_to_string(&file) {
+            Ok(text) => Duration::from_secs(text.trim().parse().unwrap_or(0)),
+            Err(_) => {
+                schedule(&file, now + INTERVAL);
+                now + INTERVAL
+            }
+        };
+        let state = State {
+            due,
+            round: None,
+            started: 0,
+        };
+        Self {
+            file,
+            state: Mutex::new(state),
+            requested: Notify::new(),
+        }
+    }
+
+    /// Starts a round that erases `user`. Blocks until the request is on disk, so that it survives a restart.
+    pub(super) fn forget(&self, user: &[u8]) -> io::Result<()> {
+        let mut state = self.state();
+        let round = state.start_round();
+        match round.names.len() < NAMES_MAX {
+            true => drop(Arc::make_mut(&mut round.names).insert(user.to_ascii_lowercase())),
+            false => round.overdue = Duration::MAX,
+        }
+        self.requested.notify_one();
+        write_due(&self.file, Duration::ZERO)
+    }
+
+    /// Runs the rounds until the session table's thread has ended.
+    pub(super) async fn run(self: Arc<Self>, common: Common) {
+        while !common.table.published().stopped() {
+            // Locking may wait for the disk.
+            let this = self.clone();
+            let Ok(Some((number, round))) = spawn_blocking(move || this.current(clock::unix())).await else {
+                let _ = timeout(POLL, self.requested.notified()).await;
+                continue;
+            };
+            let keep = common.config.load().history.keep();
+            if let Some(stage) = common.table.steer(move |replica| round.step(replica, keep)).await {
+                let this = self.clone();
+                // A panic has been reported already, and the step is repeated.
+                let _ = spawn_blocking(move || this.reached(number, stage)).await;
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Returns the round in progress and its number. Starts a round if one is due, or if the clock was set
+    /// back.
+    fn current(&self, now: Duration) -> Option<(u64, Round)> {
+        let mut state = self.state();
+        if now >= state.due || state.due > now + 2 * INTERVAL {
+            let overdue = now.saturating_sub(state.due);
+            state.due = now + INTERVAL;
+            let round = state.start_round();
+            round.overdue = round.overdue.max(overdue);
+        }
+        Some((state.started, state.round.clone()?))
+    }
+
+    /// Records the progress of a round, unless `forget` has started another meanwhile.
+    fn reached(&self, number: u64, stage: Stage) {
+        let mut state = self.state();
+        if state.started != number {
+            return;
+        }
+        if stage == Stage::Done {
+            state.round = None;
+            schedule(&self.file, state.due);
+            tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
+        } else if let Some(round) = &mut state.round {
+            round.stage = stage;
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Starts a round. A round in progress starts over, and keeps its list of names to erase.
+    fn start_round(&mut self) -> &mut Round {
+        self.started += 1;
+        let round = self.round.get_or_insert_default();
+        round.stage = Stage::Start;
+        round
+    }
+}
+
+impl Round {
+    /// Compacts if the current phase has finished waiting, and returns the next phase. `keep` is
+    /// `[history] days`.
+    fn step(&self, replica: &mut Replica, keep: Duration) -> Stage {
+        if replica.is_compacting() {
+            return self.stage;
+        }
+        let table = replica.table();
+        let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
+        let next = match self.stage {
+            Stage::Start => Stage::Hold {
+                // One step longer than the hold-down, to cover a session whose end this node has not applied
+                // yet.
+                until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
+                owed: table.next_owed(),
+            },
+            Stage::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
+            Stage::Hold { owed, .. } | Stage::Accounting { owed } if is_delivered(owed) => Stage::Last,
+            Stage::Hold { owed, .. } => Stage::Accounting { owed },
+            Stage::Accounting { .. } => return self.stage,
+            Stage::Last | Stage::Done => return Stage::Done,
+        };
+        let is_forgotten = |user: &[u8]| self.names.contains(&user.to_ascii_lowercase());
+        replica.compact(|user, age| age.saturating_add(self.overdue) >= keep || is_forgotten(user));
+        next
+    }
+}
+
+/// Stores the time of the next round. A failure is only logged: at worst, a restarted node compacts earlier
+/// or later than planned.
+fn schedule(file: &Path, due: Duration) {
+    if let Err(error) = write_due(file, due) {
+        throttled!(warn, target: LOG_TARGET, "cannot write {}: {error}", file.display());
+    }
+}
+
+/// Writes the file in place. A crash may leave it empty, which means that a round is due.
+fn write_due(path: &Path, due: Duration) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    writeln!(file, "{}", due.as_secs())?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::NodeId;
+    use holdfast_cluster::log::MemoryLog;
+    use holdfast_cluster::replica::{Output, ReplicaConfig};
+
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(1_800_000_000);
+
+    #[test]
+    fn a_round_is_due_each_day_however_often_the_node_restarts() {
+        let directory = tempfile::tempdir().unwrap();
+        let after_restart = |now| Compaction::load(directory.path(), now).current(now);
+        assert!(after_restart(NOW).is_none());
+        assert!(after_restart(NOW + INTERVAL / 2).is_none());
+        let (_, round) = after_restart(NOW + 30 * INTERVAL).unwrap();
+        assert_eq!(round.overdue, 29 * INTERVAL);
+        assert!(
+            after_restart(NOW - 30 * INTERVAL).is_some(),
+            "the clock was set back"
+        );
+    }
+
+    #[test]
+    fn a_forget_outlives_restarts_until_its_own_round_is_done() {
+        let directory = tempfile::tempdir().unwrap();
+        let after_restart = || Compaction::load(directory.path(), NOW).current(NOW);
+        let compaction = Compaction::load(directory.path(), NOW);
+        compaction.forget(b"Ada").unwrap();
+        let (first, _) = compaction.current(NOW).unwrap();
+        compaction.forget(b"j\xfcrgen").unwrap();
+        compaction.reached(first, Stage::Done);
+        assert_eq!(
+            after_restart().unwrap().1.overdue,
+            NOW,
+            "every name is old enough"
+        );
+        let (second, round) = compaction.current(NOW).unwrap();
+        assert!(round.names.iter().eq([&b"ada"[..], b"j\xfcrgen"]));
+        compaction.reached(second, Stage::Done);
+        assert!(compaction.current(NOW).is_none() && after_restart().is_none());
+    }
+
+    #[test]
+    fn a_round_compacts_at_once_and_again_when_addresses_are_off_hold() {
+        let config = ReplicaConfig::single(NodeId::new(1), 1);
+        let (mut replica, _) = Replica::open(config, MemoryLog::new()).unwrap();
+        let (mut round, mut snapshots_ms) = (Round::default(), Vec::new());
+        for second in (0..45).map(Duration::from_secs) {
+            round.stage = round.step(&mut replica, INTERVAL);
+            replica.tick(second, NOW + second).unwrap();
+            (0..4).for_each(|_| replica.advance().unwrap());
+            while let Some(output) = replica.poll_output() {
+                if matches!(output, Output::SnapshotTaken { .. }) {
+                    snapshots_ms.push(replica.table().now_ms());
+                }
+            }
+        }
+        assert_eq!((round.stage, snapshots_ms), (Stage::Done, vec![0, 33_000]));
+    }
+}

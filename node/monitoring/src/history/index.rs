@@ -1,0 +1,293 @@
+//! An in-memory index of the call history, so that a search reads only a small part of the files.
+//!
+//! The index divides each file into blocks, and keeps the times and the search terms of each block. The first
+//! search builds it, and each later search adds the appended records. The writer does not notify the index: a
+//! rewritten file is detected when it is opened, and indexed again.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::mem::take;
+use std::ops::{ControlFlow, Range};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use holdfast_management::support::{BlockTerms, BlockTermsBuilder, Sieve};
+use prost::Message;
+use prost::bytes::Bytes;
+
+use super::Record;
+use super::disk::{self, HEAD, MARK};
+
+/// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
+/// oldest files have no terms, and every search reads them.
+pub const TERMS_BYTES_MAX: usize = 128 << 20;
+/// The target size of a block. A block ends with the record that reaches this size.
+const BLOCK_BYTES: u64 = 32 * 1024;
+
+/// Consecutive records of one file.
+#[derive(Debug)]
+pub struct Block {
+    /// The lowest and the highest [`Record::over_ms`]. Records are not always in the order of their times.
+    pub oldest_ms: u64,
+    pub newest_ms: u64,
+    pub terms: BlockTerms,
+    /// Whether the block contains a rejected tunnel. See [`Record::is_lac_turned_away`].
+    pub has_turned_away: bool,
+    bytes: Range<u64>,
+}
+
+/// The block index of all history files.
+#[derive(Debug)]
+pub struct Index {
+    folder: PathBuf,
+    files: BTreeMap<u64, IndexedFile>,
+    terms_bytes_max: usize,
+}
+
+#[derive(Debug, Default)]
+struct IndexedFile {
+    inode: u64,
+    length: u64,
+    /// The offset and header of the last record, used to detect a rewrite. An inode may be reused, but
+    /// deleting any record moves the last one.
+    last: Option<(u64, [u8; HEAD])>,
+    blocks: Vec<Block>,
+}
+
+impl Index {
+    pub fn new(folder: PathBuf) -> Self {
+        Self {
+            folder,
+            files: BTreeMap::new(),
+            terms_bytes_max: TERMS_BYTES_MAX,
+        }
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
+    pub fn usage(&self) -> (usize, bool) {
+        let sizes = self
+            .files
+            .values()
+            .flat_map(|file| &file.blocks)
+            .map(|block| block.terms.bytes());
+        (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
+    }
+
+    /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
+    /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
+    pub fn read(
+        &mut self,
+        mut is_wanted: impl FnMut(&Block) -> bool,
+        mut sieve: Sieve,
+        mut take: impl FnMut(&Record) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        let files = BTreeMap::from_iter(disk::files(&self.folder)?);
+        self.files.retain(|number, _| files.contains_key(number));
+        let (mut buffer, mut terms_bytes) = (Vec::new(), 0);
+        for number in files.into_keys().rev() {
+            // Everything below uses this one descriptor, so a rewrite at the same time does no harm.
+            let file = match File::open(disk::path(&self.folder, number)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                file => file?,
+            };
+            let indexed = self.files.entry(number).or_default();
+            indexed.update(&file)?;
+            for block in indexed.blocks.iter_mut().rev() {
+                terms_bytes += block.terms.bytes();
+                if terms_bytes > self.terms_bytes_max {
+                    block.terms = BlockTerms::default();
+                }
+                if is_wanted(block) {
+                    buffer.resize((block.bytes.end - block.bytes.start) as usize, 0);
+                    file.read_exact_at(&mut buffer, block.bytes.start)?;
+                    if sieve.passes(&buffer) && decode(&buffer, &mut sieve, &mut take).is_break() {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn decode(
+    block: &[u8],
+    sieve: &mut Sieve,
+    take: &mut impl FnMut(&Record) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    let (block, mut record) = (Bytes::copy_from_slice(block), Record::default());
+    let passed = Vec::from_iter(disk::frames(&block).filter(|frame| sieve.passes(frame)));
+    for body in passed.into_iter().rev().filter_map(disk::body) {
+        record.clear();
+        if record.merge(block.slice_ref(body)).is_ok() {
+            take(&record)?;
+        }
+    }
+    ControlFlow::Continue(())
+}
+
+impl IndexedFile {
+    /// Indexes what has changed in the file.
+    fn update(&mut self, file: &File) -> io::Result<()> {
+        let metadata = file.metadata()?;
+        let is_there = |(at, head): (u64, [u8; HEAD])| has_at(file, at, head);
+        if metadata.ino() != self.inode || !self.last.is_none_or(is_there) {
+            *self = Self::default();
+        }
+        if metadata.len() != self.length && has_at(file, 0, *MARK) {
+            // The last block may not be full.
+            let start = self
+                .blocks
+                .last()
+                .map_or(MARK.len() as u64, |block| block.bytes.start);
+            let (mut tail, mut file) = (Vec::new(), file);
+            file.seek(SeekFrom::Start(start))?;
+            file.read_to_end(&mut tail)?;
+            self.blocks.pop();
+            (self.inode, self.length) = (metadata.ino(), start + tail.len() as u64);
+            self.append(start, &tail.into());
+        }
+        Ok(())
+    }
+
+    /// Adds the records that begin at `start`, up to the first damaged one.
+    fn append(&mut self, start: u64, tail: &Bytes) {
+        let (mut block, mut terms, mut record) =
+            (Block::at(start), BlockTermsBuilder::default(), Record::default());
+        for (frame, body) in disk::frames(tail).map_while(|frame| Some((frame, disk::body(frame)?))) {
+            self.last = frame.first_chunk().map(|head| (block.bytes.end, *head));
+            block.bytes.end += frame.len() as u64;
+            record.clear();
+            if record.merge(tail.slice_ref(body)).is_ok() {
+                block.add(&record);
+                terms.add(&record.identity());
+            }
+            if block.bytes.end - block.bytes.start >= BLOCK_BYTES {
+                let next = Block::at(block.bytes.end);
+                self.blocks.push(block.with(take(&mut terms)));
+                block = next;
+            }
+        }
+        if !block.bytes.is_empty() {
+            self.blocks.push(block.with(terms));
+        }
+    }
+}
+
+impl Block {
+    fn at(start: u64) -> Self {
+        Self {
+            oldest_ms: u64::MAX,
+            newest_ms: 0,
+            terms: BlockTerms::default(),
+            has_turned_away: false,
+            bytes: start..start,
+        }
+    }
+
+    fn add(&mut self, record: &Record) {
+        self.oldest_ms = self.oldest_ms.min(record.over_ms);
+        self.newest_ms = self.newest_ms.max(record.over_ms);
+        self.has_turned_away |= record.is_lac_turned_away();
+    }
+
+    fn with(self, terms: BlockTermsBuilder) -> Self {
+        let terms = terms.build();
+        Self { terms, ..self }
+    }
+}
+
+fn has_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool {
+    let mut there = [0; N];
+    file.read_exact_at(&mut there, at).is_ok() && there == expected
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use holdfast_management::support::Term;
+
+    use super::super::Disk;
+    use super::*;
+
+    fn calls(numbers: Range<u64>) -> Vec<Record> {
+        let call = |number| Record {
+            over_ms: number,
+            user: format!("user{}@isp.example", number % 10_000).into(),
+            ..Record::default()
+        };
+        numbers.map(call).collect()
+    }
+
+    /// The times of a user's calls, and how many records were read for them.
+    fn find(index: &mut Index, number: u64) -> (Vec<u64>, usize) {
+        let (user, mut times, mut read) = (format!("user{number}@isp.example").into_bytes(), Vec::new(), 0);
+        let take = |record: &Record| {
+            times.extend((record.user == user).then_some(record.over_ms));
+            read += 1;
+            ControlFlow::Continue(())
+        };
+        let is_wanted = |block: &Block| block.terms.may_contain(&[Term::name(&user)]);
+        index.read(is_wanted, Sieve::default(), take).expect("readable");
+        (times, read)
+    }
+
+    fn history(count: u64) -> (tempfile::TempDir, Disk, Index) {
+        let folder = tempfile::tempdir().expect("a directory");
+        let mut disk = Disk::open(folder.path()).expect("a new history");
+        disk.append(&calls(0..count)).expect("room");
+        let index = Index::new(folder.path().into());
+        (folder, disk, index)
+    }
+
+    #[test]
+    fn a_search_reads_few_blocks_and_follows_appends_and_deletions() {
+        let (folder, mut disk, mut index) = history(30_000);
+        let (times, read) = find(&mut index, 7);
+        assert_eq!(times, [20_007, 10_007, 7]);
+        assert!(read < 6_000, "{read}");
+
+        disk.append(&calls(30_000..30_008)).expect("room");
+        assert_eq!(find(&mut index, 7).0, [30_007, 20_007, 10_007, 7]);
+
+        // The file keeps its inode and its length, as it may after two rewrites.
+        let (file, kept) = (disk::path(folder.path(), 1), folder.path().join("kept"));
+        fs::hard_link(&file, &kept).expect("a link");
+        disk.retain(|record| record.over_ms != 20_007).expect("room");
+        disk.append(&calls(40_007..40_008)).expect("room");
+        assert_eq!(
+            fs::metadata(&kept).expect("there").len(),
+            fs::copy(&file, &kept).expect("room")
+        );
+        fs::rename(&kept, &file).expect("there");
+        assert_eq!(find(&mut index, 7).0, [40_007, 30_007, 10_007, 7]);
+
+        disk::clear(folder.path()).expect("deleted");
+        assert_eq!((find(&mut index, 7).1, index.usage()), (0, (0, false)));
+    }
+
+    #[test]
+    fn a_record_that_is_half_written_is_found_once_it_is_whole() {
+        let (folder, _disk, mut index) = history(3);
+        let file = disk::path(folder.path(), 1);
+        let whole = fs::read(&file).expect("there");
+        for (length, found) in [(4, 0), (whole.len() - 5, 0), (whole.len(), 1)] {
+            fs::write(&file, &whole[..length]).expect("room");
+            assert_eq!(find(&mut index, 2).0.len(), found);
+        }
+    }
+
+    #[test]
+    fn beyond_the_memory_limit_the_oldest_calls_are_still_found() {
+        let (_folder, _disk, mut index) = history(30_000);
+        index.terms_bytes_max = 20_000;
+        assert_eq!(find(&mut index, 7).0, [20_007, 10_007, 7]);
+        assert!(matches!(index.usage(), (1..=20_000, true)), "{:?}", index.usage());
+    }
+}

@@ -1,0 +1,234 @@
+//! The history record of one call that has ended or was rejected.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use holdfast_aaa::prefixes::of_row;
+use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_management::support::{Identity, LineIds, disconnect_reasons};
+use holdfast_runtime::table::forwarding::{address, route_sync};
+use holdfast_runtime::traffic::Totals;
+use ipnet::{IpNet, Ipv6Net};
+
+/// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Record {
+    /// When the call ended, in milliseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub over_ms: u64,
+    /// The duration of the call, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub lasted_ms: u64,
+    /// How long the subscriber was online, or 0 if the session never came up.
+    #[prost(uint64, tag = "3")]
+    pub online_ms: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    pub user: Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    pub calling_number: Vec<u8>,
+    /// The LAC's Host Name.
+    #[prost(bytes = "vec", tag = "6")]
+    pub lac: Vec<u8>,
+    /// 4 or 16 bytes, like all addresses in this record.
+    #[prost(bytes = "vec", tag = "7")]
+    pub lac_address: Vec<u8>,
+    #[prost(bytes = "vec", tag = "8")]
+    pub address: Vec<u8>,
+    /// 16 address bytes, followed by the prefix length.
+    #[prost(bytes = "vec", tag = "9")]
+    pub link_prefix: Vec<u8>,
+    #[prost(bytes = "vec", tag = "10")]
+    pub delegated_prefix: Vec<u8>,
+    /// Bytes received from the subscriber.
+    #[prost(uint64, tag = "11")]
+    pub rx_octets: u64,
+    #[prost(uint64, tag = "12")]
+    pub tx_octets: u64,
+    #[prost(enumeration = "Why", tag = "13")]
+    pub why: i32,
+    #[prost(bytes = "vec", tag = "14")]
+    pub detail: Vec<u8>,
+    /// The Acct-Session-Id, or empty if the call had none.
+    #[prost(string, tag = "15")]
+    pub session: String,
+    /// The subscriber's negotiated MRU, in bytes.
+    #[prost(uint32, tag = "16")]
+    pub mru: u32,
+    #[prost(string, tag = "17")]
+    pub policy: String,
+    /// Whether this was a site-to-site session.
+    #[prost(bool, tag = "18")]
+    pub is_line: bool,
+    /// Agent Circuit ID (RFC 5515).
+    #[prost(bytes = "vec", tag = "19")]
+    pub circuit_id: Vec<u8>,
+    /// Agent Remote ID.
+    #[prost(bytes = "vec", tag = "20")]
+    pub remote_id: Vec<u8>,
+    /// The `[[site]]` that the call was dialled for.
+    #[prost(string, tag = "21")]
+    pub site: String,
+    /// The networks that were routed to the subscriber, each with its length as the last byte.
+    #[prost(bytes = "vec", repeated, tag = "22")]
+    pub routes: Vec<Vec<u8>>,
+}
+
+impl Record {
+    /// Builds the record of a session that was removed from the table.
+    pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
+        let ppp = row
+            .ppp
+            .as_ref()
+            .filter(|ppp| ppp.opened().is_some() || ppp.is_open());
+        let unnamed = reason.map_or(&[][..], |reason| &reason.user);
+        let [link_prefix, delegated_prefix] =
+            of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
+        let (kind, line) = (SessionKind::of(row), LineIds::of(row));
+        Self {
+            circuit_id: line.circuit_id.to_vec(),
+            remote_id: line.remote_id.to_vec(),
+            site: kind.site_name().to_owned(),
+            lasted_ms: table_ms.saturating_sub(row.created_ms),
+            online_ms: ppp.map_or(0, |ppp| (ppp.lasted(elapsed_ms).as_millis() as u64).max(1)),
+            user: row.user().unwrap_or(unnamed).to_vec(),
+            calling_number: row.calling_number.clone(),
+            address: address(row).map_or_else(Vec::new, |address| address.octets().to_vec()),
+            link_prefix,
+            delegated_prefix,
+            routes: route_sync::framed(row).map(octets_of_net).collect(),
+            session: row.acct_session_id.clone(),
+            is_line: kind.site().is_some(),
+            mru: ppp.map_or(0, |ppp| ppp.peer_mru),
+            policy: ppp
+                .and_then(|ppp| ppp.service.as_ref())
+                .map_or_else(String::new, |service| service.policy.clone()),
+            ..Self::default()
+        }
+        .because(reason)
+    }
+
+    /// Sets the reason why the call ended.
+    pub fn because(self, reason: Option<&Reason>) -> Self {
+        Self {
+            why: reason.map_or(0, |reason| reason.why),
+            detail: reason.map_or_else(Vec::new, |reason| reason.detail.clone()),
+            ..self
+        }
+    }
+
+    /// Sets the LAC that the call came from.
+    pub fn by(self, lac: SocketAddr, host_name: &[u8]) -> Self {
+        Self {
+            lac: host_name.to_vec(),
+            lac_address: octets(lac.ip()),
+            ..self
+        }
+    }
+
+    /// Sets the traffic totals.
+    pub fn having_moved(self, totals: Totals) -> Self {
+        Self {
+            rx_octets: totals.rx_octets,
+            tx_octets: totals.tx_octets,
+            ..self
+        }
+    }
+
+    /// Describes why the call ended, including the detail text, escaped for display.
+    pub fn cause(&self) -> String {
+        disconnect_reasons::cause(self.why(), &self.detail)
+    }
+
+    /// Returns the fields by which the record can be searched.
+    pub fn identity(&self) -> Identity<'_> {
+        let [lac, own] = [self.lac_address(), ip(&self.address)].map(|address| address.map(IpNet::from));
+        let [link, delegated] = self.prefixes().map(|prefix| prefix.map(IpNet::V6));
+        Identity {
+            user: &self.user,
+            site: &self.site,
+            line: self.line(),
+            lac: &self.lac,
+            networks: [lac, own, link, delegated],
+        }
+    }
+
+    /// Returns the identifiers of the subscriber's access line.
+    pub fn line(&self) -> LineIds<'_> {
+        LineIds {
+            calling_number: &self.calling_number,
+            circuit_id: &self.circuit_id,
+            remote_id: &self.remote_id,
+        }
+    }
+
+    /// Returns whether this record describes a LAC whose tunnel was rejected.
+    pub fn is_lac_turned_away(&self) -> bool {
+        matches!(self.why(), Why::LacUnknown | Why::LacSecret)
+            || (self.session.is_empty() && self.detail.starts_with(holdfast_lns::reason::NO_TUNNEL))
+    }
+
+    /// Whether the subscriber was online.
+    pub fn was_online(&self) -> bool {
+        self.online_ms > 0
+    }
+
+    /// The subscriber's IPv4 address.
+    pub fn address(&self) -> Option<Ipv4Addr> {
+        match ip(&self.address)? {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        }
+    }
+
+    /// The subscriber's address, prefixes and routed networks.
+    pub fn networks(&self) -> impl Iterator<Item = IpNet> {
+        let route = |octets: &Vec<u8>| {
+            let (length, address) = octets.split_last()?;
+            IpNet::new(ip(address)?, *length).ok()
+        };
+        let prefixes = self.prefixes().into_iter().flatten().map(IpNet::V6);
+        ip(&self.address)
+            .map(IpNet::from)
+            .into_iter()
+            .chain(prefixes)
+            .chain(self.routes.iter().filter_map(route))
+    }
+
+    /// The LAC's IP address.
+    pub fn lac_address(&self) -> Option<IpAddr> {
+        ip(&self.lac_address)
+    }
+
+    /// The subscriber's IPv6 link prefix and delegated prefix.
+    pub fn prefixes(&self) -> [Option<Ipv6Net>; 2] {
+        [&self.link_prefix, &self.delegated_prefix].map(|octets| {
+            let (length, address) = octets.split_last()?;
+            let address: [u8; 16] = address.try_into().ok()?;
+            Ipv6Net::new(Ipv6Addr::from(address), *length).ok()
+        })
+    }
+}
+
+fn octets(address: IpAddr) -> Vec<u8> {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    }
+}
+
+fn octets_of_net(net: IpNet) -> Vec<u8> {
+    let mut octets = match net.network() {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    };
+    octets.push(net.prefix_len());
+    octets
+}
+
+fn ip(octets: &[u8]) -> Option<IpAddr> {
+    match octets.len() {
+        4 => Some(IpAddr::from(<[u8; 4]>::try_from(octets).ok()?)),
+        16 => Some(IpAddr::from(<[u8; 16]>::try_from(octets).ok()?)),
+        _ => None,
+    }
+}

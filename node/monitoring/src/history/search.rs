@@ -1,0 +1,319 @@
+//! Searches the call history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::Path;
+
+use holdfast_management::support::{Key, Match, Sieve, Term, Who, is_same_user};
+use tokio::sync::OwnedMutexGuard;
+
+use super::index::{Block, Index};
+use super::{Record, disk};
+
+/// Calls that end within this time of each other are attributed to the same outage.
+const TOGETHER_MS: u64 = 60_000;
+/// A rejected LAC is reported for this long.
+const LATELY_MS: u64 = 3_600_000;
+/// The maximum number of rejected LACs to report.
+const LACS_MAX: usize = 5;
+/// A search ends when it has found more subscribers than this.
+const SUBSCRIBERS_MAX: usize = 10_000;
+
+/// The calls that match a search text.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Matches {
+    /// The newest matching calls, newest first.
+    pub records: Vec<Record>,
+    /// The number of matching calls that are not in `records`.
+    pub more: u64,
+    /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
+    pub subscribers: BTreeMap<Key, Record>,
+    /// Whether `subscribers` reached its limit. If so, `more` is a lower bound.
+    pub has_more_subscribers: bool,
+}
+
+impl Matches {
+    /// Adds a record, which must be older than all records added before.
+    fn add(&mut self, record: &Record, limit: usize, subscribers_max: usize) {
+        match self.records.len() < limit {
+            true => self.records.push(record.clone()),
+            false => self.more += 1,
+        }
+        let key = record.identity().key();
+        if self.subscribers.len() < subscribers_max {
+            self.subscribers.entry(key).or_insert_with(|| record.clone());
+        } else {
+            self.has_more_subscribers |= !self.subscribers.contains_key(&key);
+        }
+    }
+}
+
+/// Exclusive read access to the history. Only one search runs at a time, because a search can occupy a CPU
+/// core for seconds. All methods block.
+#[derive(Debug)]
+pub struct Reader {
+    pub(super) index: OwnedMutexGuard<Index>,
+    /// The current time in milliseconds since 1970, like all times in this module.
+    pub(super) now_ms: u64,
+    /// Older records have expired, but may still be in their files.
+    pub(super) kept_from_ms: u64,
+}
+
+impl Reader {
+    /// Finds the calls whose match quality is exactly `quality`, and returns the newest `limit` of them.
+    pub fn matching(&mut self, who: &Who, quality: Match, limit: usize) -> io::Result<Matches> {
+        let (lookup, kept_from_ms, mut matches) =
+            (who.lookup(quality), self.kept_from_ms, Matches::default());
+        let take = |record: &Record| {
+            if record.over_ms >= kept_from_ms && who.matches(&record.identity()) == Some(quality) {
+                matches.add(record, limit, who.enough().min(SUBSCRIBERS_MAX));
+            }
+            if matches.has_more_subscribers {
+                Break(())
+            } else {
+                Continue(())
+            }
+        };
+        if !lookup.is_empty() {
+            self.index
+                .read(|block| lookup.includes(&block.terms), who.sieve(), take)?;
+        }
+        Ok(matches)
+    }
+
+    /// Returns the newest call without a user name that came from the same access line as `named`, and after
+    /// it.
+    pub fn later_unnamed(&mut self, named: &Record) -> io::Result<Option<Record>> {
+        let (line, mut later) = (named.line(), None);
+        let terms = [Term::unnamed(line), Term::name(&named.user)];
+        let take = |record: &Record| {
+            later = (record.user.is_empty() && record.line() == line).then(|| record.clone());
+            if later.is_some() || record == named {
+                Break(())
+            } else {
+                Continue(())
+            }
+        };
+        if line.is_known() {
+            self.index
+                .read(|block| block.terms.may_contain(&terms), Sieve::default(), take)?;
+        }
+        Ok(later)
+    }
+
+    /// Counts the calls of the same LAC that ended for the same reason within a minute of `with`, including
+    /// `with` itself.
+    pub fn together(&mut self, with: &Record) -> io::Result<u64> {
+        let (from_ms, until_ms) = (
+            with.over_ms.saturating_sub(TOGETHER_MS),
+            with.over_ms.saturating_add(TOGETHER_MS),
+        );
+        let is_same = |record: &Record| {
+            record.why == with.why
+                && record.lac_address == with.lac_address
+                && record.lac == with.lac
+                && record.was_online() == with.was_online()
+        };
+        let is_near = |block: &Block| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
+        let mut count = 0;
+        self.index.read(is_near, Sieve::of(&with.lac), |record| {
+            count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
+            Continue(())
+        })?;
+        Ok(count)
+    }
+
+    /// Returns one record for each LAC whose tunnel was rejected recently, newest first.
+    pub fn turned_away(&mut self) -> io::Result<Vec<Record>> {
+        let from_ms = self.now_ms.saturating_sub(LATELY_MS).max(self.kept_from_ms);
+        let is_wanted = |block: &Block| block.has_turned_away && block.newest_ms >= from_ms;
+        let mut lacs = Vec::new();
+        self.index.read(is_wanted, Sieve::default(), |record| {
+            let is_known =
+                |known: &Record| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
+            if record.is_lac_turned_away() && record.over_ms >= from_ms && !lacs.iter().any(is_known) {
+                lacs.push(record.clone());
+            }
+            if lacs.len() < LACS_MAX {
+                Continue(())
+            } else {
+                Break(())
+            }
+        })?;
+        Ok(lacs)
+    }
+
+    /// The time of the oldest call.
+    pub fn since_ms(&mut self) -> io::Result<Option<u64>> {
+        let (kept, mut of_blocks, mut of_records) = (self.kept_from_ms..u64::MAX, Vec::new(), Vec::new());
+        let is_partly_expired = |block: &Block| {
+            of_blocks.push(block.oldest_ms);
+            !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
+        };
+        self.index.read(is_partly_expired, Sieve::default(), |record| {
+            of_records.push(record.over_ms);
+            Continue(())
+        })?;
+        Ok(of_blocks
+            .into_iter()
+            .chain(of_records)
+            .filter(|time| kept.contains(time))
+            .min())
+    }
+
+    /// Calls `take` with every call, the newest first.
+    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
+        disk::newest_first(self.index.folder(), |record| {
+            if record.over_ms >= self.kept_from_ms {
+                take(record);
+            }
+        })
+    }
+
+    /// All calls of a user, the newest first.
+    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+        let (is_of_user, mut records) = (of_user(self.index.folder(), user)?, Vec::new());
+        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
+        Ok(records)
+    }
+}
+
+/// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
+/// user's access lines.
+pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
+    let user = user.to_vec();
+    let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
+    disk::newest_first(folder, |record| {
+        if is_same_user(&user, &record.user) && record.line().is_known() {
+            numbers.insert(record.calling_number.clone());
+            lines.insert(record.line().key());
+        }
+    })?;
+    Ok(
+        move |record: &Record| match (&record.user[..], &record.calling_number[..]) {
+            ([], []) => lines.contains(&record.line().key()),
+            ([], number) => numbers.contains(number),
+            (name, _) => is_same_user(&user, name),
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use holdfast_cluster::records::Why;
+
+    use super::super::Disk;
+    use super::*;
+
+    fn reader(records: &[Record]) -> (tempfile::TempDir, Reader) {
+        let folder = tempfile::tempdir().expect("a directory");
+        Disk::open(folder.path())
+            .and_then(|mut disk| disk.append(records))
+            .expect("room");
+        let index = Arc::new(tokio::sync::Mutex::new(Index::new(folder.path().into())));
+        let reader = Reader {
+            index: index.try_lock_owned().expect("not in use"),
+            now_ms: 0,
+            kept_from_ms: 0,
+        };
+        (folder, reader)
+    }
+
+    fn call(over_ms: u64, user: &str, calling_number: &str) -> Record {
+        Record {
+            over_ms,
+            user: user.into(),
+            calling_number: calling_number.into(),
+            ..Record::default()
+        }
+    }
+
+    #[test]
+    fn a_call_is_found_by_any_part_of_what_is_known_about_it() {
+        let record = Record {
+            user: b"Ada@isp.example".to_vec(),
+            calling_number: b"+49 30 1234567".to_vec(),
+            circuit_id: b"olt-3 pon 1/2".to_vec(),
+            remote_id: b"DEU.X.77".to_vec(),
+            lac: b"bng-7".to_vec(),
+            lac_address: vec![10, 0, 0, 7],
+            address: vec![100, 64, 0, 9],
+            delegated_prefix: [&[0x20, 1, 0xd, 0xb8][..], &[0; 12], &[48]].concat(),
+            ..Record::default()
+        };
+        let (_folder, mut reader) = reader(&[record]);
+        let mut is_found = |who: &str| {
+            let who = who.parse().expect("a search text");
+            let mut found = Match::BEST_FIRST
+                .into_iter()
+                .map(|quality| reader.matching(&who, quality, 1));
+            found.any(|found| !found.expect("readable").records.is_empty())
+        };
+        for who in [
+            "ada@",
+            "ADA",
+            "1234567",
+            "olt-3 pon 1/2",
+            "deu.x.77",
+            "bng-7",
+            "100.64.0.9",
+            "100.64.0.0/16",
+            "2001:db8::1",
+            "10.0.0.7",
+        ] {
+            assert!(is_found(who), "{who}");
+        }
+        for who in ["adam", "100.64.0.8", "2001:db8:1::1", "7654321"] {
+            assert!(!is_found(who), "{who}");
+        }
+    }
+
+    #[test]
+    fn only_calls_of_the_wanted_quality_are_counted() {
+        let (_folder, mut reader) =
+            reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
+        let matches = reader
+            .matching(&"ann".parse().expect("a text"), Match::Whole, 2)
+            .expect("readable");
+        let users = Vec::from_iter(matches.subscribers.values().map(|record| &record.user[..]));
+        assert_eq!(users, [b"ann@a", b"ann@b"]);
+        assert_eq!((matches.records.len(), matches.more), (2, 1));
+    }
+
+    #[test]
+    fn questions_about_times_span_blocks_and_leave_out_what_has_expired() {
+        let mut calls =
+            Vec::from_iter((0..20_000).map(|number| call(number * 1_000, &format!("user{number}"), "")));
+        (calls[100].lac, calls[19_000].lac) = ("old".into(), "new".into());
+        (calls[100].why, calls[19_000].why) = (Why::LacSecret.into(), Why::LacUnknown.into());
+        let (_folder, mut reader) = reader(&calls);
+        (reader.now_ms, reader.kept_from_ms) = (20_000_000, 5_500);
+        assert_eq!(reader.since_ms().expect("readable"), Some(6_000));
+        assert_eq!(reader.turned_away().expect("readable"), [calls[19_000].clone()]);
+        for call in calls[1_000..4_000].iter().step_by(100) {
+            assert_eq!(reader.together(call).expect("readable"), 121);
+        }
+        let expired = reader.matching(&"user5".parse().expect("a text"), Match::Name, 1);
+        assert_eq!(expired.expect("readable"), Matches::default());
+    }
+
+    #[test]
+    fn a_call_without_a_name_counts_only_if_it_came_later() {
+        let calls = [
+            call(1, "", "1"),
+            call(1, "ada", "1"),
+            call(2, "ben", "2"),
+            call(3, "", "2"),
+            call(4, "", "3"),
+        ];
+        let (_folder, mut reader) = reader(&calls);
+        assert_eq!(reader.later_unnamed(&calls[1]).expect("readable"), None);
+        assert_eq!(
+            reader.later_unnamed(&calls[2]).expect("readable").as_ref(),
+            Some(&calls[3])
+        );
+    }
+}

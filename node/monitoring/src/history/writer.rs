@@ -1,0 +1,408 @@
+//! The thread that writes the call history, and the handle for searching it. Every node stores a record of each ended
+//! call, and the node that served the call also logs it.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_cluster::replica::Replica;
+use holdfast_config::Config;
+use holdfast_io::clock;
+use holdfast_protocol::SessionIds;
+use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::members::call_history;
+use holdfast_runtime::table::Common;
+use holdfast_runtime::table::ended_calls::{Event, Over, TurnedAway};
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::{names, throttled};
+use prost::Message;
+use tokio::runtime::Handle;
+use tokio::sync::broadcast;
+use tokio::sync::mpsc::Receiver;
+
+use super::compaction::Compaction;
+use super::disk::{Disk, Limits};
+use super::index::{Index, TERMS_BYTES_MAX};
+use super::search::{Reader, of_user};
+use super::{Record, backups, disk, refusals, session_log};
+use crate::quality::Quality;
+
+const LOG_TARGET: &str = "holdfast::history::keeper";
+
+/// The maximum number of events per write.
+const BATCH: usize = 1_024;
+/// The history's subdirectory in the data directory.
+const FOLDER: &str = "history";
+/// How often expired records are deleted, by the wall clock.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the wall clock and `[history]` are checked for a change.
+const POLL: Duration = Duration::from_secs(1);
+/// The table's clock is within about a second of wall time. An event with a larger difference than this was
+/// committed while this node was down or disconnected.
+const LIVE_S: u64 = 5;
+
+/// The maximum number of events queued for the slowest receiver from [`History::follow`].
+const FOLLOWED_MAX: usize = 16_384;
+
+/// A subscriber has come online, or a call has ended.
+#[derive(Clone, Debug)]
+pub enum CallEvent {
+    Online(SessionIds, Arc<SessionRow>),
+    Ended(Arc<Record>),
+    /// This many logins were not reported.
+    Missed(u64),
+}
+
+/// Handle of the call history: controls the writer thread, and provides searches and the event stream.
+#[derive(Debug)]
+pub struct History {
+    common: Common,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    index: Arc<tokio::sync::Mutex<Index>>,
+    followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
+}
+
+impl History {
+    /// Starts the writer thread, which also records the events that are already queued. Must be called inside
+    /// a tokio runtime.
+    pub fn start(common: Common, checkpoint: Arc<Checkpoint>, quality: Arc<Quality>) -> io::Result<Self> {
+        let data_dir = common.config.load().node.data_dir.clone();
+        let folder = data_dir.join(FOLDER);
+        let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
+        tokio::spawn(compaction.clone().run(common.clone()));
+        let followers = Arc::new(OnceLock::new());
+        let writer = HistoryWriter {
+            followers: followers.clone(),
+            common: common.clone(),
+            checkpoint,
+            quality,
+            compaction,
+            folder: folder.clone(),
+            disk: None,
+            noted: refusals::Recent::default(),
+            runtime: Handle::current(),
+        };
+        let events = common.table.published().calls_over.take();
+        let work = move || {
+            if let Some(events) = events {
+                writer.keep(events);
+            }
+        };
+        let thread = thread::Builder::new().name("history".into()).spawn(work)?;
+        common
+            .metrics
+            .set_limit(Limit::HistoryIndex, (TERMS_BYTES_MAX >> 20) as u64);
+        Ok(Self {
+            common,
+            thread: Mutex::new(Some(thread)),
+            index: Arc::new(Index::new(folder).into()),
+            followers,
+        })
+    }
+
+    /// Subscribes to future call events of the whole cluster.
+    pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
+        self.common.table.published().calls_over.want_logins();
+        self.followers
+            .get_or_init(|| broadcast::Sender::new(FOLLOWED_MAX))
+            .subscribe()
+    }
+
+    /// Stops the writer thread. Blocks until all queued events are written.
+    pub fn stop(&self) {
+        self.common.table.published().calls_over.stop();
+        let thread = self.thread.lock().expect("nothing panics with it locked").take();
+        if let Some(thread) = thread {
+            // A panic of that thread has been reported already.
+            let _ = thread.join();
+        }
+    }
+
+    /// Returns a reader as soon as no other search is running. The wait does not block a thread.
+    pub async fn reader(&self) -> Reader {
+        let (index, metrics) = (self.index.clone().lock_owned().await, &self.common.metrics);
+        let (bytes, is_full) = index.usage();
+        metrics.set_current(Limit::HistoryIndex, (bytes >> 20) as u64);
+        if is_full {
+            metrics.hit(Limit::HistoryIndex);
+        }
+        Reader {
+            index,
+            now_ms: now_ms(),
+            kept_from_ms: limits(&self.common.config.load()).expired_before(now_ms()),
+        }
+    }
+}
+
+fn limits(config: &Config) -> Limits {
+    Limits {
+        keep: config.history.keep(),
+        size: config.history.octets(),
+    }
+}
+
+/// The state of the thread that writes the history.
+struct HistoryWriter {
+    followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
+    common: Common,
+    checkpoint: Arc<Checkpoint>,
+    quality: Arc<Quality>,
+    compaction: Arc<Compaction>,
+    folder: PathBuf,
+    /// `None` if opening or writing failed. The next write opens the files again.
+    disk: Option<Disk>,
+    noted: refusals::Recent,
+    runtime: Handle,
+}
+
+impl HistoryWriter {
+    fn keep(mut self, mut events: Receiver<Event>) {
+        let mut batch = Vec::with_capacity(BATCH);
+        while events.blocking_recv_many(&mut batch, BATCH) > 0 {
+            if let missed @ 1.. = self.common.table.published().calls_over.take_missed_logins() {
+                self.publish(|| CallEvent::Missed(missed));
+            }
+            let mut records = Vec::new();
+            for event in batch.drain(..) {
+                match event {
+                    Event::Stop => return self.write(&records),
+                    Event::Forget(user, told) => {
+                        self.write(&std::mem::take(&mut records));
+                        let forgotten = self.forget(&user);
+                        // The requester may no longer be waiting for the result.
+                        let _ = told.map(|told| told.send(forgotten));
+                    }
+                    Event::Look => self.prune(),
+                    Event::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
+                    event => {
+                        if let Some(record) = self.record(event) {
+                            self.publish(|| CallEvent::Ended(Arc::new(record.clone())));
+                            records.push(record);
+                        }
+                    }
+                }
+            }
+            self.write(&records);
+        }
+    }
+
+    fn publish(&self, event: impl FnOnce() -> CallEvent) {
+        if let Some(followers) = self.followers.get().filter(|it| it.receiver_count() > 0) {
+            let _ = followers.send(event());
+        }
+    }
+
+    fn record(&mut self, event: Event) -> Option<Record> {
+        match event {
+            Event::Over(over) => self.over(&over),
+            Event::TurnedAway(away) => self.turned_away(*away, &SessionRow::default()),
+            Event::CallRefused(away, call) => self.turned_away(*away, &call),
+            Event::Told(octets) => {
+                let record = Record::decode(&*octets).ok()?;
+                self.note_refusal(&record).then_some(record)
+            }
+            Event::Online(..) | Event::Forget(..) | Event::Look | Event::Stop => None,
+        }
+    }
+
+    fn over(&self, over: &Over) -> Option<Record> {
+        let reason = over.reason.as_deref();
+        let ids = (over.tunnel, over.row.id()?);
+        // This call was already recorded when the other session replaced it, with details that its row no
+        // longer has.
+        if over.row.ppp.is_none() && reason.is_some_and(|reason| reason.why() == Why::Replaced) {
+            return None;
+        }
+        let mut record = Record::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
+        record.over_ms = when(over.unix_s);
+        if let Some((lac, host_name)) = &over.lac {
+            record = record.by(*lac, host_name);
+        }
+        if record.was_online() {
+            record = record.having_moved(self.checkpoint.all_totals(ids, &over.row.acct_session_id));
+        }
+        if self.common.table.published().owns(over.tunnel) {
+            session_log::log_over(ids, &record);
+        }
+        Some(record)
+    }
+
+    fn turned_away(&mut self, away: TurnedAway, call: &SessionRow) -> Option<Record> {
+        let record = Record {
+            over_ms: now_ms(),
+            calling_number: away.calling_number,
+            ..Record::of_session(call, Some(&away.reason), 0, 0)
+        };
+        let record = record.by(away.lac, &away.host_name);
+        if !self.note_refusal(&record) {
+            return None;
+        }
+        if let Some(members) = &self.common.members {
+            members
+                .peers()
+                .order_all(&call_history::encode(&record.encode_to_vec()));
+        }
+        Some(record)
+    }
+
+    /// Returns whether the refusal is to be recorded.
+    fn note_refusal(&mut self, record: &Record) -> bool {
+        refusals::explain_pseudowires(
+            &self.common.config.load(),
+            self.common.directory.circuits(),
+            record,
+        );
+        self.noted.is_new(now_ms(), record)
+    }
+
+    fn write(&mut self, records: &[Record]) {
+        if records.is_empty() || limits(&self.common.config.load()).keep.is_zero() {
+            return;
+        }
+        if let Err(error) = self.disk().and_then(|disk| disk.append(records)) {
+            self.disk = None;
+            self.common
+                .metrics
+                .add(Counter::HistoryDropped, records.len() as u64);
+            throttled!(
+                warn,
+                target: LOG_TARGET,
+                "cannot write the call history to {}: {error}; some calls will be missing from \"holdfast \
+                 why\"",
+                self.folder.display()
+            );
+        }
+    }
+
+    /// Deletes a user's calls (see [`of_user`]) and series, and starts to erase the name from the session table's files. Returns the number of calls.
+    fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
+        let data_dir = self.common.config.load().node.data_dir.clone();
+        let scheduled = self.compaction.forget(user).and(self.sync_log());
+        let deleted = self.delete_calls(user).inspect_err(|_| self.disk = None);
+        let outcome = scheduled
+            .and(self.quality.forget(user))
+            .and(deleted)
+            .and_then(|calls| Ok((calls, backups::naming(&data_dir, user)?)));
+        let text = match outcome {
+            Ok((calls, None)) => return Ok(calls),
+            Ok((_, Some(backup))) => format!(
+                "the user's calls were deleted, but the name is still in {}, a backup made by \"holdfast cluster recover\": remove that directory",
+                backup.display()
+            ),
+            Err(error) => format!(
+                "cannot delete the user's calls from {}: {error}; fix the cause and run \"holdfast forget\" \
+                 again",
+                data_dir.display()
+            ),
+        };
+        tracing::error!(target: LOG_TARGET, "{text}");
+        Err(text)
+    }
+
+    /// Syncs the Raft log. Otherwise a crash right after `forget` would replay the end of the user's last
+    /// call, and record it again.
+    fn sync_log(&self) -> io::Result<()> {
+        let synced = self.runtime.block_on(self.common.table.steer(Replica::sync_log));
+        match synced {
+            Some(true) => Ok(()),
+            _ => Err(io::Error::other("the Raft log could not be synchronized")),
+        }
+    }
+
+    fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
+        let is_of_user = of_user(&self.folder, user)?;
+        self.disk()?.retain(|record| {
+            let keeps = !is_of_user(record);
+            if keeps && names_as_holder(record, user) {
+                record.detail.clear();
+            }
+            keeps
+        })
+    }
+
+    fn disk(&mut self) -> io::Result<&mut Disk> {
+        if self.disk.is_none() {
+            self.disk = Some(Disk::open(&self.folder)?);
+        }
+        Ok(self.disk.as_mut().expect("just opened"))
+    }
+
+    /// Deletes the records that exceed the age or size limit.
+    fn prune(&mut self) {
+        prune(&self.folder, &mut self.disk, limits(&self.common.config.load()));
+    }
+}
+
+/// Deletes expired records at start-up, because the history itself starts only once the cluster has a quorum.
+/// The data directory must be locked. Blocks.
+pub fn expire(config: &Config) {
+    let folder = config.node.data_dir.join(FOLDER);
+    if folder.exists() {
+        prune(&folder, &mut None, limits(config));
+    }
+}
+
+/// Makes the writer delete expired records: periodically, even if no calls end, and as soon as a reload
+/// changes the limits. Never returns, so spawn it as a task.
+pub async fn look(common: Common) {
+    let mut last: Option<(Duration, Limits)> = None;
+    loop {
+        let (now, limits) = (clock::unix(), limits(&common.config.load()));
+        if last.is_none_or(|(at, before)| now.abs_diff(at) >= PRUNE_INTERVAL || limits != before) {
+            last = Some((now, limits));
+            common
+                .table
+                .published()
+                .calls_over
+                .note(&common.metrics, Event::Look);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Applies the retention limits. `disk` is opened if necessary, and left closed after an error.
+fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
+    let pruned = match disk.take() {
+        _ if limits.keep.is_zero() => disk::clear(folder),
+        open => open.map_or_else(|| Disk::open(folder), Ok).and_then(|mut open| {
+            open.prune(limits, now_ms())?;
+            *disk = Some(open);
+            Ok(())
+        }),
+    };
+    if let Err(error) = pruned {
+        throttled!(
+            warn,
+            target: LOG_TARGET,
+            "cannot delete expired calls from {}: {error}",
+            folder.display()
+        );
+    }
+}
+
+/// Returns whether `record` is an address conflict of another subscriber that names `user` as the holder of
+/// the address or prefix.
+fn names_as_holder(record: &Record, user: &[u8]) -> bool {
+    let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
+    record.why() == Why::AddressInUse
+        && (is_named(user)
+            || is_named(names::shown(user).as_bytes())
+            || is_named(String::from_utf8_lossy(user).as_bytes()))
+}
+
+fn now_ms() -> u64 {
+    clock::unix().as_millis() as u64
+}
+
+/// Returns the timestamp in milliseconds since 1970 for an event that the table committed at `unix_s`.
+/// `unix_s` is 0 until a new table's first tick.
+fn when(unix_s: u64) -> u64 {
+    let now = clock::unix();
+    match unix_s == 0 || now.as_secs().abs_diff(unix_s) <= LIVE_S {
+        true => now.as_millis() as u64,
+        false => unix_s * 1_000,
+    }
+}

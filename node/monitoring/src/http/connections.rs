@@ -1,0 +1,104 @@
+//! Accepts the TCP and TLS connections of an HTTP server, within its connection limit.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioTimer;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
+
+use super::{Certificate, Slot, Slots};
+
+const LOG_TARGET: &str = "holdfast::http::connections";
+
+/// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
+const BACKLOG: u32 = 4096;
+/// The time limit for the TLS handshake, and for waiting for a request's headers.
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum size of a request line and its headers.
+pub const HEAD_BYTES_MAX: usize = 16 * 1024;
+
+/// A connection with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Opens a TCP listener. Must be called inside a tokio runtime.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// HTTP/1.1 with the limits on a request's headers.
+pub fn http1() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(CLIENT_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX);
+    builder
+}
+
+/// Accepts connections and runs the handler `speak` for each, until it returns or the connection is evicted
+/// for a new one.
+pub async fn accept<F: Future<Output = ()> + Send>(
+    listener: TcpListener,
+    certificate: Option<Arc<Certificate>>,
+    slots: Arc<Slots>,
+    speak: impl Fn(Box<dyn Stream>, SocketAddr, Arc<Slot>) -> F + Clone + Send + Sync + 'static,
+) {
+    loop {
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                // The process is most likely out of file descriptors. Some will be freed, and clients wait in
+                // the backlog until then.
+                tracing::warn!(target: LOG_TARGET, %error, "cannot accept an HTTP connection");
+                sleep(Duration::from_millis(200)).await;
+                continue;
+            }
+        };
+        let (slot, certificate, speak) = (
+            Arc::new(slots.take(client.ip()).await),
+            certificate.clone(),
+            speak.clone(),
+        );
+        tokio::spawn(async move {
+            let converse = async {
+                if let Some(stream) = secure(stream, certificate.as_deref()).await {
+                    speak(stream, client, slot.clone()).await;
+                }
+            };
+            tokio::select! {
+                // A request that has arrived is answered before the connection is closed for another.
+                biased;
+                () = converse => {}
+                () = slot.evicted() => {}
+            }
+        });
+    }
+}
+
+async fn secure(stream: TcpStream, certificate: Option<&Certificate>) -> Option<Box<dyn Stream>> {
+    // A response in several TLS records must not wait for a delayed ACK.
+    let _ = stream.set_nodelay(true);
+    let Some(certificate) = certificate else {
+        return Some(Box::new(stream));
+    };
+    let handshake = timeout(CLIENT_TIMEOUT, certificate.acceptor().accept(stream))
+        .await
+        .ok()?;
+    let stream = handshake.inspect_err(
+        |error| tracing::debug!(target: LOG_TARGET, %error, "the TLS handshake with an HTTP client failed"),
+    );
+    Some(Box::new(stream.ok()?))
+}

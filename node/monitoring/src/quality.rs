@@ -1,0 +1,206 @@
+//! Measures and stores the loss, latency and throughput of every subscriber line, for the last hours and
+//! days. See `docs/design/line-quality.md`.
+//!
+//! ```text
+//!   packet threads --Meter--> recorder --a block per 100 s--> writer --> files <--copies--> another member
+//!        ^                       |                                         |
+//!        +---------Plan----------+        "session", "why", "lacs" --> query, on all members
+//! ```
+//!
+//! Each node records only what it has measured or forwarded itself. A query adds up the parts of all nodes.
+
+mod bin;
+mod catalog;
+mod cpu_budget;
+pub mod episodes;
+mod fault_monitor;
+mod file;
+mod key;
+mod loss_attribution;
+mod memory;
+mod messages;
+mod packed;
+mod probe_planner;
+mod prober_election;
+mod query;
+mod recorder;
+mod replication;
+mod series;
+mod store;
+mod writer;
+
+use std::io;
+use std::sync::mpsc::{self, SyncSender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use holdfast_cluster::NodeId;
+
+pub use self::bin::{Bin, Width};
+pub use self::key::Key;
+use self::messages::Message;
+use self::probe_planner::Pause;
+pub use self::query::{Found, Range};
+pub use self::recorder::Totals;
+pub use self::series::{Series, of_line};
+use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::peers::Frame;
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::metrics::Counter;
+
+use self::store::Store;
+
+/// The capacity of the writer's event queue. Each member has at most one chunk of a copy in flight.
+const EVENTS_MAX: usize = 256;
+
+/// The handle through which the rest of the node reaches the measurements.
+#[derive(Debug)]
+pub struct Quality {
+    common: Common,
+    store: Store,
+    claims: Mutex<prober_election::Claims>,
+    exchange: query::Exchange,
+    /// The totals by LAC profile, since the process started.
+    totals: Mutex<recorder::TotalsByLac>,
+    status: Mutex<probe_planner::Status>,
+    events: SyncSender<writer::Event>,
+    threads: Mutex<Option<Threads>>,
+}
+
+/// Dropping the sender ends the recorder, which then ends the writer.
+type Threads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
+
+impl Quality {
+    /// Starts probing and recording. Must be called inside a tokio runtime.
+    pub fn start(common: Common) -> io::Result<Arc<Self>> {
+        let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
+        let node = common.config.load().node.clone();
+        let quality = Arc::new(Self {
+            store: Store::new(node.data_dir.join(store::FOLDER), node.id, common.metrics.clone()),
+            claims: Mutex::default(),
+            exchange: query::Exchange::new(),
+            totals: Mutex::default(),
+            status: Mutex::default(),
+            events,
+            threads: Mutex::default(),
+            common,
+        });
+        let (for_recorder, for_writer, (stop, stopped)) = (quality.clone(), quality.clone(), mpsc::channel());
+        let thread = |name: &str| thread::Builder::new().name(name.to_owned());
+        let threads = [
+            thread("quality").spawn(move || recorder::run(&for_recorder, &stopped))?,
+            thread("quality-disk").spawn(move || writer::run(&for_writer, &inbox))?,
+        ];
+        *lock(&quality.threads) = Some((stop, threads));
+        if let Some(members) = &quality.common.members {
+            members.topics().listen(Topic::Quality, quality.clone());
+            tokio::spawn(query::serve(quality.clone()));
+        }
+        Ok(quality)
+    }
+
+    /// Stops probing, and writes the bin in progress. Blocks.
+    pub fn stop(&self) {
+        let Some((stop, threads)) = lock(&self.threads).take() else {
+            return;
+        };
+        self.store.close();
+        drop(stop);
+        // A panic has been reported already.
+        threads.into_iter().for_each(|thread| drop(thread.join()));
+    }
+
+    /// Erases the series of a user on this node. Blocks.
+    pub fn forget(&self, user: &[u8]) -> io::Result<()> {
+        let (done, outcome) = mpsc::channel();
+        let stopped = || io::Error::other("the node is stopping");
+        let event = writer::Event::Forget(Key::of_user(user), done);
+        self.events.send(event).map_err(|_| stopped())?;
+        outcome.recv().map_err(|_| stopped())?
+    }
+
+    fn retention(&self) -> catalog::Retention {
+        catalog::Retention::of(&self.common.config.load().quality)
+    }
+
+    /// What this node has measured and forwarded, by LAC profile.
+    pub fn totals(&self) -> recorder::TotalsByLac {
+        lock(&self.totals).clone()
+    }
+
+    /// Returns the factor by which this node has lengthened the probe intervals.
+    pub fn slowdown(&self) -> u16 {
+        lock(&self.status).slowdown.max(1)
+    }
+
+    /// Returns the warnings about probing and storage for the operator.
+    pub fn warnings(&self) -> Vec<String> {
+        let status = *lock(&self.status);
+        let paused = status.pause.and_then(|pause| match pause {
+            Pause::Starting => None,
+            Pause::OlderMember(node) => Some(format!(
+                "lines are not probed for loss and latency, because node {node} runs an older release; upgrade that node"
+            )),
+        });
+        let slowed = (status.slowdown > 1).then(|| {
+            format!(
+                "lines are probed {} times less often than configured, because probing has reached its CPU budget; raise \
+                 [quality] cpu_percent or probe_interval",
+                status.slowdown
+            )
+        });
+        paused
+            .into_iter()
+            .chain(slowed)
+            .chain(self.store.warning())
+            .collect()
+    }
+
+    fn send_to_all(&self, message: &Message) {
+        let connected = self
+            .common
+            .members
+            .iter()
+            .flat_map(|members| members.peers().connected());
+        connected.for_each(|node| _ = self.send(node, message));
+    }
+
+    fn send(&self, to: NodeId, message: &Message) -> bool {
+        let order = Frame::Order(Topic::Quality.encode(&message.to_bytes()));
+        self.common
+            .members
+            .as_ref()
+            .is_some_and(|members| members.peers().send(to, order))
+    }
+}
+
+impl Listener for Quality {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let is_taken = match Message::parse(message) {
+            Some(Message::Claims(claims)) => {
+                lock(&self.claims).take(holdfast_io::clock::since_boot(), from, claims);
+                true
+            }
+            Some(Message::Dropped(())) => {
+                lock(&self.claims).note_drops(holdfast_io::clock::since_boot(), from);
+                true
+            }
+            Some(Message::Question(question)) => self.exchange.take_question(from, question),
+            Some(Message::Answer(answer)) => self.exchange.take_answer(from, answer),
+            Some(Message::Chunk(chunk)) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
+            Some(Message::Receipt(receipt)) => self
+                .events
+                .try_send(writer::Event::Receipt(from, receipt))
+                .is_ok(),
+            // Ignore a message from a later release.
+            None => true,
+        };
+        self.common
+            .metrics
+            .add(Counter::OrdersDropped, u64::from(!is_taken));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

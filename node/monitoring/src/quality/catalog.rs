@@ -1,0 +1,290 @@
+//! The list of a node's measurement files, and the rules for which are read, merged or deleted. This module
+//! does no I/O.
+//!
+//! A node writes a *part* every 100 seconds. After the hour, the parts are merged into one file of fine
+//! (100-second) bins and one of hourly bins. Each file has a serial number, and a merged file contains all
+//! parts up to its own number. A crash during a merge, or a part that arrives late, therefore never makes a
+//! bin count twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use holdfast_cluster::NodeId;
+
+use super::Width;
+
+const HOUR_S: u64 = Width::Hour.seconds();
+
+/// Identifies the measurements of one node in one hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Slice {
+    /// The start of the hour, in seconds since 1970.
+    pub hour: u64,
+    pub origin: NodeId,
+}
+
+/// The name of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    pub slice: Slice,
+    pub serial: u64,
+    /// The bin width of a merged file, or `None` for a part.
+    pub merged: Option<Width>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub bytes: u64,
+    /// No other member has a copy yet.
+    pub is_local: bool,
+}
+
+/// How long bins are kept, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub fine_s: u64,
+    pub hourly_s: u64,
+}
+
+/// The measurement files on this node.
+#[derive(Debug, Default)]
+pub struct Catalog(pub BTreeMap<Name, Entry>);
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.merged {
+            None => "part",
+            Some(Width::Fine) => "fine",
+            Some(Width::Hour) => "hourly",
+        };
+        write!(
+            f,
+            "{}-{}-{}.{kind}",
+            self.slice.hour, self.slice.origin, self.serial
+        )
+    }
+}
+
+impl Name {
+    pub fn parse(text: &str) -> Option<Self> {
+        let (numbers, kind) = text.split_once('.')?;
+        let mut numbers = numbers.split('-').map(|number| number.parse().ok());
+        let name = Self {
+            slice: Slice {
+                hour: numbers.next()??,
+                origin: NodeId::new(numbers.next()??),
+            },
+            serial: numbers.next()??,
+            merged: match kind {
+                "fine" => Some(Width::Fine),
+                "hourly" => Some(Width::Hour),
+                _ => None,
+            },
+        };
+        (name.to_string() == text && name.slice.hour.is_multiple_of(HOUR_S)).then_some(name)
+    }
+}
+
+impl Slice {
+    pub fn end(self) -> u64 {
+        self.hour.saturating_add(HOUR_S)
+    }
+}
+
+impl Retention {
+    pub fn of(config: &holdfast_config::QualityConfig) -> Self {
+        Self {
+            fine_s: u64::from(config.hours) * HOUR_S,
+            hourly_s: u64::from(config.days) * 24 * HOUR_S,
+        }
+    }
+
+    /// Returns the retention time for a bin width. A part (`None`) has the longer time, because it is merged
+    /// into both widths.
+    pub fn seconds(self, width: Option<Width>) -> u64 {
+        match width {
+            Some(Width::Fine) => self.fine_s,
+            Some(Width::Hour) => self.hourly_s,
+            None => self.fine_s.max(self.hourly_s),
+        }
+    }
+
+    pub fn keeps(self, slice: Slice, width: Width, now_s: u64) -> bool {
+        let kept = self.seconds(Some(width));
+        kept > 0 && now_s < slice.end().saturating_add(kept)
+    }
+}
+
+impl Catalog {
+    pub fn bytes(&self) -> u64 {
+        self.0.values().map(|entry| entry.bytes).sum()
+    }
+
+    pub fn slices(&self) -> BTreeSet<Slice> {
+        self.0.keys().map(|name| name.slice).collect()
+    }
+
+    /// Returns the files that together contain each bin of `slice` exactly once.
+    pub fn sources(&self, slice: Slice, width: Width) -> Vec<Name> {
+        let merged = self.files(slice).rfind(|name| name.merged == Some(width));
+        let is_later =
+            |name: &Name| name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial);
+        merged
+            .into_iter()
+            .chain(self.files(slice).filter(is_later))
+            .collect()
+    }
+
+    /// The next merge of an hour that has ended before `ended_before`.
+    pub fn next_merge(&self, retention: Retention, now_s: u64, ended_before: u64) -> Option<(Slice, Width)> {
+        let parts = self
+            .0
+            .keys()
+            .filter(|name| name.merged.is_none() && name.slice.end() < ended_before);
+        let mut merges = parts.flat_map(|part| [Width::Fine, Width::Hour].map(|width| (*part, width)));
+        let (part, width) = merges.find(|(part, width)| self.is_needed(*part, *width, retention, now_s))?;
+        Some((part.slice, width))
+    }
+
+    /// The files that have expired or have been merged.
+    pub fn obsolete(&self, retention: Retention, now_s: u64) -> Vec<Name> {
+        let is_needed = |name| {
+            [Width::Fine, Width::Hour]
+                .into_iter()
+                .any(|width| self.is_needed(name, width, retention, now_s))
+        };
+        self.0.keys().copied().filter(|name| !is_needed(*name)).collect()
+    }
+
+    /// Selects files to delete in order to free `bytes`. Files that have used the largest fraction of their
+    /// retention time go first, so that both resolutions shrink equally.
+    pub fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<Name> {
+        let used = |name: &Name| {
+            now_s.saturating_sub(name.slice.end()) as f64 / retention.seconds(name.merged).max(1) as f64
+        };
+        let mut files: Vec<_> = self.0.iter().collect();
+        files.sort_by(|one, other| used(other.0).total_cmp(&used(one.0)));
+        let is_needed = |(_, entry): &(&Name, &Entry)| {
+            let left = bytes.saturating_sub(entry.bytes);
+            std::mem::replace(&mut bytes, left) > 0
+        };
+        files
+            .into_iter()
+            .take_while(is_needed)
+            .map(|(name, _)| *name)
+            .collect()
+    }
+
+    fn is_needed(&self, name: Name, width: Width, retention: Retention, now_s: u64) -> bool {
+        retention.keeps(name.slice, width, now_s) && self.sources(name.slice, width).contains(&name)
+    }
+
+    /// Returns the files of `slice`, ordered by serial number.
+    fn files(&self, slice: Slice) -> impl DoubleEndedIterator<Item = Name> {
+        let bound = |serial, merged| Name {
+            slice,
+            serial,
+            merged,
+        };
+        self.0
+            .range(bound(0, None)..=bound(u64::MAX, Some(Width::Hour)))
+            .map(|(name, _)| *name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RETENTION: Retention = Retention {
+        fine_s: 25 * HOUR_S,
+        hourly_s: 720 * HOUR_S,
+    };
+
+    fn catalog(names: &str) -> Catalog {
+        let entry = Entry {
+            bytes: 10,
+            is_local: false,
+        };
+        Catalog(
+            names
+                .split(' ')
+                .map(|name| (Name::parse(name).unwrap(), entry))
+                .collect(),
+        )
+    }
+
+    fn text(names: Vec<Name>) -> String {
+        names.iter().map(Name::to_string).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn an_interrupted_merge_counts_nothing_twice() {
+        let catalog = catalog("0-1-1.part 0-1-2.part 0-1-2.fine 0-1-3.part 0-2-9.part");
+        let slice = Slice {
+            hour: 0,
+            origin: NodeId::new(1),
+        };
+        assert_eq!(text(catalog.sources(slice, Width::Fine)), "0-1-2.fine 0-1-3.part");
+        assert_eq!(
+            text(catalog.sources(slice, Width::Hour)),
+            "0-1-1.part 0-1-2.part 0-1-3.part"
+        );
+        assert_eq!(catalog.next_merge(RETENTION, 3_700, 3_600), None);
+        assert_eq!(
+            catalog.next_merge(RETENTION, 3_900, 3_800),
+            Some((slice, Width::Hour))
+        );
+        assert_eq!(catalog.obsolete(RETENTION, 3_900), []);
+    }
+
+    #[test]
+    fn merged_and_expired_files_are_obsolete() {
+        let catalog = catalog("0-1-1.part 0-1-1.fine 0-1-2.fine 0-1-2.hourly");
+        assert_eq!(
+            text(catalog.obsolete(RETENTION, 26 * HOUR_S - 1)),
+            "0-1-1.part 0-1-1.fine"
+        );
+        assert_eq!(
+            text(catalog.obsolete(RETENTION, 26 * HOUR_S)),
+            "0-1-1.part 0-1-1.fine 0-1-2.fine"
+        );
+        assert_eq!(
+            catalog
+                .obsolete(
+                    Retention {
+                        fine_s: 0,
+                        hourly_s: 0
+                    },
+                    0
+                )
+                .len(),
+            4
+        );
+    }
+
+    #[test]
+    fn both_resolutions_give_up_their_oldest_files() {
+        let catalog =
+            catalog("0-1-1.hourly 360000-1-2.hourly 2160000-1-3.fine 2160000-1-3.hourly 2232000-1-4.part");
+        assert_eq!(
+            text(catalog.victims(11, RETENTION, 2_232_100)),
+            "0-1-1.hourly 2160000-1-3.fine"
+        );
+        assert_eq!(catalog.victims(0, RETENTION, 2_232_100), []);
+    }
+
+    #[test]
+    fn only_exact_names_are_taken() {
+        for name in [
+            "../0-1-1.part",
+            "0-1-1.part/..",
+            "0-1-1-1.part",
+            "0-1-01.part",
+            "1-1-1.part",
+            "0-1-1.new",
+        ] {
+            assert_eq!(Name::parse(name), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Detects faults inside the cluster that could look like loss on a line. Once per second, it collects the
+//! inputs for [`super::loss_attribution`] and passes the result to the packet threads.
+
+use std::collections::BTreeMap;
+use std::mem::{replace, take};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_dataplane::DropReason;
+use holdfast_protocol::TunnelId;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
+
+use super::loss_attribution::{Fault, Trust, View};
+use super::messages::Message;
+use super::prober_election::Candidate;
+use super::{Quality, lock};
+
+/// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
+/// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
+/// seconds.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// How long the permission to count loss is valid. It expires because this thread may stall while the packet
+/// threads keep probing.
+const VERDICT_LASTS: Duration = Duration::from_secs(3);
+
+/// Holds the cluster's state from the previous second, in order to detect changes.
+#[derive(Debug, Default)]
+pub struct Observer {
+    tunnels: BTreeMap<TunnelId, Trust>,
+    /// The conditions that determine how this node announces its routes.
+    state: Option<[bool; 5]>,
+    /// The members that are unreachable, but may still be running.
+    cut_off: Vec<NodeId>,
+    drops: u64,
+    send_errors: u64,
+}
+
+impl Observer {
+    pub fn update(
+        &mut self,
+        quality: &Quality,
+        now: Duration,
+        tunnels: &BTreeMap<TunnelId, TunnelFacts>,
+        candidates: &[Candidate],
+    ) {
+        let me = quality.common.table.published().me();
+        let (view, mut before) = (self.view(quality, me, now), take(&mut self.tunnels));
+        for (id, facts) in tunnels {
+            let is_here = facts
+                .shared
+                .last_received()
+                .is_some_and(|at| now < at + SILENT_AFTER);
+            let hears = |it: &&Candidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
+            let receivers = candidates
+                .iter()
+                .filter(hears)
+                .map(|it| it.node)
+                .chain(is_here.then_some(me));
+            let mut trust = before.remove(id).unwrap_or_default();
+            let until = trust
+                .update(now, &view, receivers.collect())
+                .then_some(now + VERDICT_LASTS);
+            facts.shared.count_loss_until(until.unwrap_or_default());
+            self.tunnels.insert(*id, trust);
+        }
+    }
+
+    fn view(&mut self, quality: &Quality, me: NodeId, now: Duration) -> View {
+        let shards = quality.common.dataplane.totals();
+        let dropped = |reason| shards.iter().map(|shard| shard.dropped(reason)).sum::<u64>();
+        let drops = [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull]
+            .map(dropped)
+            .iter()
+            .sum();
+        if replace(&mut self.drops, drops) < drops {
+            quality.send_to_all(&Message::Dropped(()));
+        }
+        let send_errors = dropped(DropReason::SendFailed);
+        let mut view = View {
+            has_send_errors: replace(&mut self.send_errors, send_errors) < send_errors,
+            ..View::default()
+        };
+        if let Some(members) = &quality.common.members {
+            let has_lease = members.has_lease();
+            let ways = members.ways(me);
+            let state = [
+                has_lease,
+                members.is_lonely(),
+                members.health(me).is_sick(),
+                ways.lacs.is_sure(),
+                ways.core.is_sure(),
+            ];
+            view.faults = faults(quality, members, now, has_lease);
+            let is_cut_off =
+                |node: &NodeId| view.faults[node] == Fault::Unreliable && !members.is_alive(*node);
+            let before = replace(
+                &mut self.cut_off,
+                view.faults.keys().copied().filter(is_cut_off).collect(),
+            );
+            // A member that has just been partitioned remains a preferred route for some seconds, and any
+            // route change may send more tunnels to it.
+            view.is_unsettled = self.state.replace(state).is_some_and(|before| before != state)
+                || ways.lacs.is_absent()
+                || self.cut_off.iter().any(|node| !before.contains(node));
+        }
+        view
+    }
+}
+
+/// Returns the faults of the other serving members. Without a lease, all of them are unreliable: they may
+/// consider this node dead and forward nothing to it.
+fn faults(quality: &Quality, members: &Members, now: Duration, has_lease: bool) -> BTreeMap<NodeId, Fault> {
+    let (me, group) = (quality.common.table.published().me(), members.group());
+    let (peers, claims) = (members.peers().status(), lock(&quality.claims));
+    let fault = |node| {
+        let is_down = peers
+            .iter()
+            .any(|peer| peer.member.id == node && peer.refuses_connections());
+        let works = members.is_alive(node) && claims.is_reliable(now, node);
+        match (has_lease, is_down, works) {
+            (true, true, _) => Some((node, Fault::Down)),
+            (true, false, true) => None,
+            _ => Some((node, Fault::Unreliable)),
+        }
+    };
+    let serving = group
+        .all()
+        .into_iter()
+        .filter(|node| *node != me && !members.is_witness(*node));
+    serving.filter_map(fault).collect()
+}

@@ -1,0 +1,193 @@
+//! Decides once per second which tunnels the packet threads probe, and how often.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
+use holdfast_cluster::{Initiator, NodeId};
+use holdfast_dataplane::probe::Plan;
+use holdfast_protocol::TunnelId;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_telemetry::metrics::Limit;
+
+use super::cpu_budget::Budget;
+use super::fault_monitor::Observer;
+use super::messages::Message;
+use super::prober_election::{self, Candidate, Claim};
+use super::{Quality, lock};
+
+/// This node receives a tunnel's traffic if a packet has arrived within this time.
+const HEARD_WITHIN: Duration = Duration::from_secs(3);
+/// A live member that sends no claims for this long is assumed to run an older release. Until then, it may be
+/// starting.
+const OLDER_AFTER: Duration = Duration::from_secs(15);
+/// The probe interval of a node without a quorum, for tunnels whose packets it does not receive. Another
+/// member probably probes them too, and a CPE that rate-limits echoes would drop that member's probes.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
+
+/// This many additional sessions within a second indicate a mass redial. Probing then pauses for
+/// [`REDIAL_PAUSE`], to leave CPU time and socket buffers to the calls.
+const REDIAL_SESSIONS: usize = 100;
+const REDIAL_PAUSE: Duration = Duration::from_secs(5);
+
+/// Why probing is paused. A member of an older release would relay every probe reply that it receives to the
+/// session's actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    Starting,
+    OlderMember(NodeId),
+}
+
+/// The state of probing, for `holdfast status`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Status {
+    pub pause: Option<Pause>,
+    pub slowdown: u16,
+}
+
+/// Computes the probe plan of each tunnel.
+#[derive(Debug, Default)]
+pub struct Planner {
+    budget: Budget,
+    observer: Observer,
+    /// When the budget was last updated, and the time that probing had taken by then.
+    measured: Option<(Duration, Duration)>,
+    probed: BTreeSet<TunnelId>,
+    /// The live members that send no claims, each with the time since when.
+    silent: BTreeMap<NodeId, Duration>,
+    has_begun: bool,
+    /// The number of sessions a second ago.
+    sessions: Option<usize>,
+    redial_until: Duration,
+}
+
+impl Planner {
+    /// Updates the probe plan of each established tunnel in `tunnels`, and sends this node's claims to the
+    /// other members.
+    pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
+        let (common, config) = (&quality.common, quality.common.config.load());
+        let (published, members) = (common.table.published(), common.members.as_deref());
+        let status = Status {
+            slowdown: self.slowdown(quality, now),
+            pause: members.and_then(|members| self.pause(quality, members, now)),
+        };
+        *lock(&quality.status) = status;
+        let mut claims = self.claims(now, tunnels);
+        let candidates = members.map(|members| candidates(quality, members, now, &claims));
+        self.observer
+            .update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
+        let is_lonely = members.is_some_and(Members::is_lonely);
+        let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
+        let mut intervals = BTreeMap::new();
+        self.probed.clear();
+        for (id, facts) in tunnels {
+            let owner = published.owner(id.group());
+            let is_prober = candidates
+                .as_ref()
+                .is_none_or(|all| prober_election::prober(all, *id, owner) == Some(published.me()));
+            let profile = (facts.initiator == Initiator::Peer).then_some(&*facts.profile);
+            let interval = *intervals
+                .entry(profile)
+                .or_insert_with(|| config.probe_interval(profile));
+            let is_searching = is_lonely && !claims[id].hears && !interval.is_zero();
+            let interval = if is_searching {
+                interval.max(SEARCH_INTERVAL)
+            } else {
+                interval
+            };
+            facts.shared.set_plan(Plan {
+                node: published.me().get() as u32,
+                interval_s: if may_probe {
+                    interval.as_secs() as u16 * status.slowdown
+                } else {
+                    0
+                },
+                is_prober,
+                keepalive_s: if published.owns(*id) { 0 } else { keepalive_s },
+            });
+            claims.entry(*id).or_default().probes = is_prober;
+            self.probed.extend(is_prober.then_some(*id));
+        }
+        quality.send_to_all(&Message::Claims(prober_election::encode(&claims)));
+    }
+
+    fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {
+        if self
+            .sessions
+            .replace(sessions)
+            .is_some_and(|before| sessions >= before + REDIAL_SESSIONS)
+        {
+            self.redial_until = now + REDIAL_PAUSE;
+        }
+        now < self.redial_until
+    }
+
+    fn claims(&self, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) -> BTreeMap<TunnelId, Claim> {
+        let claim = |id, facts: &TunnelFacts| Claim {
+            hears: facts
+                .shared
+                .last_received()
+                .is_some_and(|at| now < at + HEARD_WITHIN),
+            probes: self.probed.contains(id),
+        };
+        tunnels
+            .iter()
+            .map(|(id, facts)| (*id, claim(id, facts)))
+            .collect()
+    }
+
+    fn slowdown(&mut self, quality: &Quality, now: Duration) -> u16 {
+        let (common, percent) = (&quality.common, quality.common.config.load().quality.cpu_percent);
+        let used: Duration = common.dataplane.totals().iter().map(|shard| shard.probing).sum();
+        let (then, before) = self.measured.replace((now, used)).unwrap_or((now, used));
+        let slowdown = self.budget.update(used - before, now - then, percent);
+        common.metrics.set_limit(Limit::ProbeCpu, percent.into());
+        common.metrics.set_current(Limit::ProbeCpu, self.budget.percent());
+        if slowdown > quality.slowdown() {
+            common.metrics.hit(Limit::ProbeCpu);
+        }
+        slowdown
+    }
+
+    fn pause(&mut self, quality: &Quality, members: &Members, now: Duration) -> Option<Pause> {
+        let published = quality.common.table.published();
+        let mut silent = members.alive();
+        silent.remove(&published.me());
+        lock(&quality.claims)
+            .senders(now)
+            .for_each(|node| _ = silent.remove(&node));
+        self.silent = silent
+            .into_iter()
+            .map(|node| (node, self.silent.get(&node).copied().unwrap_or(now)))
+            .collect();
+        let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_AFTER);
+        self.has_begun |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
+        match older {
+            Some((node, _)) => Some(Pause::OlderMember(*node)),
+            None => (!self.has_begun).then_some(Pause::Starting),
+        }
+    }
+}
+
+/// Returns the candidates for probing: this node and the live members that send claims, except witnesses.
+fn candidates(
+    quality: &Quality,
+    members: &Members,
+    now: Duration,
+    own: &BTreeMap<TunnelId, Claim>,
+) -> Vec<Candidate> {
+    let (me, heard) = (quality.common.table.published().me(), lock(&quality.claims));
+    let others = heard.senders(now).filter(|node| members.is_alive(*node));
+    let candidate = |node| Candidate {
+        node,
+        has_route: !members.ways(node).lacs.is_absent(),
+        claims: if node == me { own.clone() } else { heard.of(node) },
+    };
+    others
+        .chain([me])
+        .filter(|node| !members.is_witness(*node))
+        .map(candidate)
+        .collect()
+}

@@ -1,0 +1,284 @@
+//! Reads series from all members and adds them up.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_io::clock;
+use prost::encoding::{decode_varint, encode_varint};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, timeout_at};
+
+use super::messages::{Answer, Message, PIECE_BYTES, Question};
+use super::store::Holdings;
+use super::{Bin, Key, Quality, Series, Width, file, lock};
+
+/// How long the other members may take to answer.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum number of queued queries from other members. Further ones are dropped and counted in
+/// `orders_dropped_total`.
+const QUESTIONS_MAX: usize = 64;
+/// The maximum number of queued reply chunks for one query.
+const PIECES_MAX: usize = 1_024;
+/// The maximum number of concurrent disk reads.
+const READS_MAX: usize = 4;
+
+/// Selects the first `most` series in a range of keys.
+#[derive(Clone, Debug)]
+pub struct Range {
+    pub keys: RangeInclusive<Key>,
+    pub most: usize,
+}
+
+impl Range {
+    pub fn one(key: Key) -> Self {
+        Self {
+            keys: key..=key,
+            most: 1,
+        }
+    }
+}
+
+/// The result of a query.
+#[derive(Debug, Default)]
+pub struct Found {
+    pub series: BTreeMap<Key, Series>,
+    /// The members that were asked but did not answer.
+    pub missing: BTreeSet<NodeId>,
+}
+
+/// The queries in progress: this node's queries that wait for replies, and the queued queries of other
+/// members.
+#[derive(Debug)]
+pub struct Exchange {
+    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
+    questions: mpsc::Sender<(NodeId, Question)>,
+    inbox: Mutex<Option<mpsc::Receiver<(NodeId, Question)>>>,
+    reads: Semaphore,
+}
+
+impl Exchange {
+    pub fn new() -> Self {
+        let (questions, inbox) = mpsc::channel(QUESTIONS_MAX);
+        Self {
+            open: Mutex::default(),
+            questions,
+            inbox: Mutex::new(Some(inbox)),
+            reads: Semaphore::new(READS_MAX),
+        }
+    }
+
+    /// Queues another member's query. Returns `false` if the queue is full.
+    pub fn take_question(&self, from: NodeId, question: Question) -> bool {
+        self.questions.try_send((from, question)).is_ok()
+    }
+
+    /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
+    /// ignored and returns `true`.
+    pub fn take_answer(&self, from: NodeId, answer: Answer) -> bool {
+        let waiting = lock(&self.open)
+            .get(&answer.number)
+            .filter(|it| !it.is_closed())
+            .cloned();
+        waiting.is_none_or(|waiting| waiting.try_send((from, answer)).is_ok())
+    }
+
+    fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
+        let (sender, answers) = mpsc::channel(PIECES_MAX);
+        let mut open = lock(&self.open);
+        open.retain(|_, sender| !sender.is_closed());
+        open.insert(number, sender);
+        answers
+    }
+}
+
+impl Quality {
+    /// Returns the best bin width for a period of `seconds`.
+    pub fn width_for(&self, seconds: u64) -> Width {
+        let retention = self.retention();
+        match seconds <= retention.fine_s || retention.hourly_s <= retention.fine_s {
+            true => Width::Fine,
+            false => Width::Hour,
+        }
+    }
+
+    /// Returns the bins of the last `seconds`, combined from all members that reply.
+    pub async fn query(self: &Arc<Self>, range: Range, width: Width, seconds: u64) -> Found {
+        let kept = self.retention().seconds(Some(width));
+        if kept == 0 {
+            return Found::default();
+        }
+        let question = Question {
+            number: rand::random(),
+            first: range.keys.start().0.to_le_bytes().to_vec(),
+            last: range.keys.end().0.to_le_bytes().to_vec(),
+            most: range.most as u32,
+            is_hourly: width == Width::Hour,
+            since_unix_s: clock::unix().as_secs().saturating_sub(seconds.min(kept)),
+        };
+        let deadline = Instant::now() + MEMBER_TIMEOUT;
+        let mut pieces = self.exchange.expect(question.number);
+        let mut asked: BTreeMap<NodeId, Vec<u8>> = lock(&self.claims)
+            .senders(clock::since_boot())
+            .map(|node| (node, Vec::new()))
+            .collect();
+        asked.retain(|node, _| self.send(*node, &Message::Question(question.clone())));
+        let mut holdings = vec![self.read(&question).await];
+        while !asked.is_empty()
+            && let Ok(Some((from, piece))) = timeout_at(deadline, pieces.recv()).await
+        {
+            let Some(bytes) = asked
+                .get_mut(&from)
+                .filter(|bytes| bytes.len() as u64 == piece.offset)
+            else {
+                continue;
+            };
+            bytes.extend(piece.bytes);
+            if bytes.len() as u64 >= piece.size {
+                holdings.extend(asked.remove(&from).map(|bytes| decode(&bytes, width)));
+            }
+        }
+        Found {
+            series: add_up(holdings).into_iter().take(range.most).collect(),
+            missing: asked.into_keys().collect(),
+        }
+    }
+
+    async fn read(self: &Arc<Self>, question: &Question) -> Holdings {
+        let key = |bytes: &[u8]| Some(Key(u128::from_le_bytes(bytes.try_into().ok()?)));
+        let Some((first, last)) = key(&question.first)
+            .zip(key(&question.last))
+            .filter(|(first, last)| first <= last)
+        else {
+            return Holdings::new();
+        };
+        let range = Range {
+            keys: first..=last,
+            most: question.most as usize,
+        };
+        let (quality, since) = (self.clone(), question.since_unix_s);
+        let width = if question.is_hourly {
+            Width::Hour
+        } else {
+            Width::Fine
+        };
+        let _turn = self.exchange.reads.acquire().await;
+        // A panic has been reported already.
+        tokio::task::spawn_blocking(move || quality.store.read(&range, width, since))
+            .await
+            .unwrap_or_default()
+    }
+}
+
+/// Handles the queries of other members. Spawn it as a task.
+pub async fn serve(quality: Arc<Quality>) {
+    let Some(mut inbox) = lock(&quality.exchange.inbox).take() else {
+        return;
+    };
+    while let Some((from, question)) = inbox.recv().await {
+        let bytes = encode(&quality.read(&question).await);
+        for offset in (0..bytes.len().max(1)).step_by(PIECE_BYTES) {
+            let piece = Answer {
+                number: question.number,
+                offset: offset as u64,
+                size: bytes.len() as u64,
+                bytes: bytes[offset..bytes.len().min(offset + PIECE_BYTES)].to_vec(),
+            };
+            quality.send(from, &Message::Answer(piece));
+        }
+    }
+}
+
+fn encode(held: &Holdings) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (key, origins) in held {
+        for (origin, series) in origins {
+            let mut bytes = Vec::new();
+            encode_varint(origin.get(), &mut bytes);
+            series.encode(0, &mut bytes);
+            file::put_record(&mut out, *key, &bytes);
+        }
+    }
+    out
+}
+
+fn decode(bytes: &[u8], width: Width) -> Holdings {
+    let mut held = Holdings::new();
+    for (key, mut bytes) in file::records(bytes) {
+        if let Ok(origin) = decode_varint(&mut bytes) {
+            held.entry(key)
+                .or_default()
+                .entry(NodeId::new(origin))
+                .or_default()
+                .read(0, bytes, width);
+        }
+    }
+    held
+}
+
+/// Selects the most complete copy of each node's bin, and sums the bins over the nodes.
+fn add_up(holdings: Vec<Holdings>) -> BTreeMap<Key, Series> {
+    let fuller: fn(Bin, Bin) -> Bin =
+        |one, other| std::cmp::max_by_key(other, one, |bin| (bin.seconds, bin.replies, bin.bytes));
+    let mut measured = BTreeMap::<(Key, NodeId), Series>::new();
+    for (key, origins) in holdings.into_iter().flatten() {
+        for (origin, series) in origins {
+            let best = measured.entry((key, origin)).or_default();
+            series
+                .0
+                .into_iter()
+                .for_each(|(start, bin)| best.add(start, bin, fuller));
+        }
+    }
+    let mut all = BTreeMap::<Key, Series>::new();
+    for ((key, _), series) in measured {
+        series
+            .0
+            .into_iter()
+            .for_each(|(start, bin)| all.entry(key).or_default().add(start, bin, Bin::beside));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::super::bin::tests::bin;
+    use super::*;
+
+    #[test]
+    fn copies_count_once_and_nodes_add_up() {
+        let held = |parts: &[(u64, Bin)]| {
+            let origins = parts
+                .iter()
+                .map(|(node, bin)| (NodeId::new(*node), Series([(100, *bin)].into())));
+            decode(&encode(&[(Key(5), origins.collect())].into()), Width::Fine)
+        };
+        let partial = Bin {
+            seconds: 40,
+            ..bin(1, 10)
+        };
+        let all = add_up(vec![
+            held(&[(1, partial), (2, bin(0, 30))]),
+            held(&[(1, bin(4, 10))]),
+            held(&[(2, bin(0, 30))]),
+        ]);
+        assert_eq!(
+            all[&Key(5)],
+            Series([(100, bin(4, 10).beside(bin(0, 30)))].into())
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn any_answer_can_be_read(series in prop::collection::vec(any::<u8>(), 0..200)) {
+            let mut bytes = Vec::new();
+            file::put_record(&mut bytes, Key(5), &series);
+            let all = add_up(vec![decode(&bytes, Width::Hour), decode(&bytes, Width::Hour)]);
+            prop_assert!(all.values().all(|found| found.0.len() <= series.len()));
+        }
+    }
+}

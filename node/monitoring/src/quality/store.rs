@@ -1,0 +1,344 @@
+//! Stores the measurement series on this node's disk and in its memory. Only the writer's thread changes the
+//! files; any thread may read.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, RangeInclusive};
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::{fs, io};
+
+use holdfast_cluster::NodeId;
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use holdfast_telemetry::throttled;
+
+use super::catalog::{Catalog, Entry, Name, Retention, Slice};
+use super::file::{self, Reader, Writer};
+use super::memory::{Block, Memory};
+use super::query::Range;
+use super::{Bin, Key, Series, Width, lock};
+
+const LOG_TARGET: &str = "holdfast::quality::store";
+
+/// The subdirectory of the data directory that holds the files.
+pub const FOLDER: &str = "quality";
+/// The suffix of a file that no other member has a copy of.
+const LOCAL: &str = ".local";
+/// The suffix of a file that is being written.
+const UNFINISHED: &str = ".new";
+
+/// The series that one node stores, by key and then by the node that measured them.
+pub type Holdings = BTreeMap<Key, BTreeMap<NodeId, Series>>;
+
+/// This node's measurement files, and the bins that are not written yet.
+#[derive(Debug)]
+pub struct Store {
+    folder: PathBuf,
+    me: NodeId,
+    metrics: Arc<Metrics>,
+    /// Held while files are read, so that none is replaced or erased meanwhile. Lock it before `memory`.
+    catalog: RwLock<Catalog>,
+    memory: Mutex<Memory>,
+    warning: Mutex<Option<String>>,
+    is_closing: AtomicBool,
+}
+
+impl Store {
+    /// Creates a store whose catalog is empty until [`Self::load`] is called.
+    pub fn new(folder: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
+        Self {
+            folder,
+            me,
+            metrics,
+            catalog: RwLock::default(),
+            memory: Mutex::default(),
+            warning: Mutex::default(),
+            is_closing: AtomicBool::new(false),
+        }
+    }
+
+    /// Lists the files, and deletes unfinished ones.
+    pub fn load(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        let mut found = Catalog::default();
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            let text = entry.file_name().to_string_lossy().into_owned();
+            let local = text.strip_suffix(LOCAL);
+            if let Some(name) = Name::parse(local.unwrap_or(&text)) {
+                let (bytes, is_local) = (entry.metadata()?.len(), local.is_some());
+                found.0.insert(name, Entry { bytes, is_local });
+            } else if text.ends_with(UNFINISHED) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        *self.catalog_mut() = found;
+        Ok(())
+    }
+
+    pub fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn memory(&self) -> MutexGuard<'_, Memory> {
+        lock(&self.memory)
+    }
+
+    pub fn folder(&self) -> &std::path::Path {
+        &self.folder
+    }
+
+    /// Aborts any running merge, which would delay the node's restart. The next process repeats the merge.
+    pub fn close(&self) {
+        self.is_closing.store(true, Relaxed);
+    }
+
+    /// Why measurements are not being stored.
+    pub fn warning(&self) -> Option<String> {
+        lock(&self.warning).clone()
+    }
+
+    pub fn set_warning(&self, warning: Option<String>) {
+        *lock(&self.warning) = warning;
+    }
+
+    /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
+    /// skipped and counted.
+    pub fn read(&self, range: &Range, width: Width, since: u64) -> Holdings {
+        let (catalog, mut held) = (self.catalog(), Holdings::new());
+        for slice in catalog.slices().into_iter().filter(|slice| slice.end() > since) {
+            for name in catalog.sources(slice, width) {
+                let take = |key, bytes: &[u8]| {
+                    let series = admit(&mut held, range, key, slice.origin)?;
+                    series.read(slice.hour, bytes, width);
+                    ControlFlow::Continue(())
+                };
+                let read = Reader::open(&self.path(name, catalog.0[&name]))
+                    .and_then(|file| file.scan(&range.keys, take));
+                read.unwrap_or_else(|error| self.note_damage(name, &error));
+            }
+        }
+        for block in self.memory().blocks() {
+            let _ = block.bins.range(range.keys.clone()).try_for_each(|(key, bin)| {
+                admit(&mut held, range, *key, self.me)?.add(width.start(block.start), bin.bin(), Bin::then);
+                ControlFlow::Continue(())
+            });
+        }
+        for series in held.values_mut().flat_map(BTreeMap::values_mut) {
+            series.0 = series.0.split_off(&width.start(since));
+        }
+        held
+    }
+
+    /// Writes a block as a part. Its serial number is at least `now_ms`, so it exceeds those that this node
+    /// used before losing a disk.
+    pub fn write(&self, block: &Arc<Block>, now_ms: u64) -> io::Result<()> {
+        let slice = Slice {
+            hour: Width::Hour.start(block.start),
+            origin: self.me,
+        };
+        let own = self
+            .catalog()
+            .0
+            .keys()
+            .filter(|name| name.slice == slice)
+            .map(|name| name.serial)
+            .max();
+        let name = Name {
+            slice,
+            serial: own.map_or(0, |serial| serial + 1).max(now_ms),
+            merged: None,
+        };
+        let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
+        for (key, bin) in &block.bins {
+            bytes.clear();
+            Series([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
+            writer.add(*key, &bytes)?;
+        }
+        let entry = Entry {
+            bytes: writer.finish()?,
+            is_local: true,
+        };
+        let mut catalog = self.catalog_mut();
+        fs::rename(self.unfinished(self.me), self.path(name, entry))?;
+        catalog.0.insert(name, entry);
+        self.discard(block);
+        Ok(())
+    }
+
+    /// Removes a block from memory.
+    pub fn discard(&self, block: &Arc<Block>) {
+        self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
+    }
+
+    /// Merges the source files of `slice` into one file, with one page of each source in memory. With
+    /// `wants_copy`, the new file is replicated even if its sources already were.
+    pub fn merge(&self, slice: Slice, width: Width, wants_copy: bool) -> io::Result<()> {
+        let catalog = self.catalog();
+        let sources: Vec<_> = catalog
+            .sources(slice, width)
+            .into_iter()
+            .map(|name| (name, catalog.0[&name]))
+            .collect();
+        drop(catalog);
+        let mut inputs = Vec::new();
+        for (name, entry) in &sources {
+            let intact =
+                move |record: io::Result<_>| record.map_err(|error| self.note_damage(*name, &error)).ok();
+            match Reader::open(&self.path(*name, *entry)) {
+                Ok(file) => inputs.push(file.into_records().filter_map(intact).peekable()),
+                Err(error) if is_unusable(&error) => self.note_damage(*name, &error),
+                Err(error) => return Err(error),
+            }
+        }
+        let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
+        while let Some(key) = inputs.iter_mut().filter_map(|input| Some(input.peek()?.0)).min() {
+            if self.is_closing.load(Relaxed) {
+                return fs::remove_file(self.unfinished(self.me));
+            }
+            let mut series = Series::default();
+            for (_, part) in inputs
+                .iter_mut()
+                .filter_map(|input| input.next_if(|record| record.0 == key))
+            {
+                series.read(slice.hour, &part, width);
+            }
+            bytes.clear();
+            series.encode(slice.hour, &mut bytes);
+            writer.add(key, &bytes)?;
+        }
+        let name = Name {
+            slice,
+            serial: sources.iter().map(|(name, _)| name.serial).max().unwrap_or(0),
+            merged: Some(width),
+        };
+        let entry = Entry {
+            bytes: writer.finish()?,
+            is_local: wants_copy || sources.iter().any(|(_, entry)| entry.is_local),
+        };
+        self.adopt(self.me, name, entry)
+    }
+
+    /// Renames the temporary file at [`Self::unfinished`] to `name`. If a file with that name exists, the
+    /// larger one is kept.
+    pub fn adopt(&self, writer: NodeId, name: Name, entry: Entry) -> io::Result<()> {
+        let mut catalog = self.catalog_mut();
+        if catalog
+            .0
+            .get(&name)
+            .is_some_and(|known| known.bytes > entry.bytes)
+        {
+            return fs::remove_file(self.unfinished(writer));
+        }
+        fs::rename(self.unfinished(writer), self.path(name, entry))?;
+        catalog.0.insert(name, entry);
+        drop(catalog);
+        // Sync the directory, because the merged parts are deleted next.
+        fs::File::open(&self.folder)?.sync_all()
+    }
+
+    /// Records that another member has a copy.
+    pub fn note_copied(&self, name: Name) -> io::Result<()> {
+        let mut catalog = self.catalog_mut();
+        let Some(entry) = catalog.0.get_mut(&name) else {
+            return Ok(());
+        };
+        let copied = Entry {
+            is_local: false,
+            ..*entry
+        };
+        fs::rename(self.path(name, *entry), self.path(name, copied))?;
+        *entry = copied;
+        Ok(())
+    }
+
+    pub fn delete(&self, names: &[Name]) -> io::Result<()> {
+        for name in names {
+            let mut catalog = self.catalog_mut();
+            let Some(entry) = catalog.0.get(name) else {
+                continue;
+            };
+            match fs::remove_file(self.path(*name, *entry)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => catalog.0.remove(name),
+            };
+        }
+        Ok(())
+    }
+
+    /// Deletes the files that have expired or have been merged.
+    pub fn prune(&self, retention: Retention, now_s: u64) -> io::Result<()> {
+        let obsolete = self.catalog().obsolete(retention, now_s);
+        self.delete(&obsolete)
+    }
+
+    /// Erases the series in a key range from memory and from all files. An unreadable file is deleted,
+    /// because it may contain them.
+    pub fn erase(&self, keys: &RangeInclusive<Key>) -> io::Result<()> {
+        self.memory().erase(keys);
+        let files = self.catalog().0.clone();
+        for (name, entry) in files {
+            let erased = {
+                let _no_readers = self.catalog_mut();
+                file::erase(&self.path(name, entry), keys)
+            };
+            match erased {
+                Err(error) if is_unusable(&error) => self.delete(&[name])?,
+                erased => erased?,
+            }
+        }
+        Ok(())
+    }
+
+    pub fn path(&self, name: Name, entry: Entry) -> PathBuf {
+        self.folder
+            .join(format!("{name}{}", if entry.is_local { LOCAL } else { "" }))
+    }
+
+    /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
+    /// sends a copy.
+    pub fn unfinished(&self, writer: NodeId) -> PathBuf {
+        self.folder.join(format!("{writer}{UNFINISHED}"))
+    }
+
+    fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
+        self.catalog.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_damage(&self, name: Name, error: &io::Error) {
+        self.metrics.count(Counter::QualityDamaged);
+        throttled!(
+            warn,
+            target: LOG_TARGET,
+            "cannot read {name} in {}: {error}; some graphs of lines may have a gap",
+            self.folder.display()
+        );
+    }
+}
+
+/// Whether another attempt to read a file would fail too.
+fn is_unusable(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+}
+
+/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `Break` if `key` is
+/// beyond that limit.
+fn admit<'a>(
+    held: &'a mut Holdings,
+    range: &Range,
+    key: Key,
+    origin: NodeId,
+) -> ControlFlow<(), &'a mut Series> {
+    if held.len() >= range.most && !held.contains_key(&key) {
+        match held.last_entry() {
+            Some(last) if *last.key() > key => drop(last.remove()),
+            _ => return ControlFlow::Break(()),
+        }
+    }
+    ControlFlow::Continue(held.entry(key).or_default().entry(origin).or_default())
+}

@@ -1,0 +1,198 @@
+use super::super::bin::tests::bin;
+use super::super::replication::{Receiver, Sender};
+use super::*;
+
+const HOUR: u64 = 1_800_000_000;
+const RETENTION: Retention = Retention {
+    fine_s: 25 * 3_600,
+    hourly_s: 720 * 3_600,
+};
+
+fn open(folder: &tempfile::TempDir, id: u64) -> Store {
+    let store = Store::new(
+        folder.path().join(id.to_string()),
+        NodeId::new(id),
+        Arc::default(),
+    );
+    store.load().unwrap();
+    store
+}
+
+fn key(user: u64) -> Key {
+    Key::of_line(format!("user{user}").as_bytes(), b"line")
+}
+
+/// Records the bins with these numbers. The latency equals the user's number, and the loss equals the bin's
+/// number.
+fn record(store: &Store, users: u64, bins: std::ops::Range<u64>) {
+    for number in bins {
+        store.memory().rotate(HOUR + number * 100);
+        (1..=users).for_each(|user| _ = store.memory().open.add_line(key(user), bin(number, user)));
+        store.memory().rotate(0);
+        let block = store.memory().unwritten[0].clone();
+        store.write(&block, 0).unwrap();
+    }
+}
+
+fn merge_all(store: &Store) {
+    let now = HOUR + 3 * 3_600;
+    let next = || store.catalog().next_merge(RETENTION, now, now);
+    while let Some((slice, width)) = next() {
+        store.merge(slice, width, false).unwrap();
+    }
+    store.prune(RETENTION, now).unwrap();
+}
+
+fn read(store: &Store, user: u64, width: Width) -> Vec<(u64, Bin)> {
+    let held = store.read(&Range::one(key(user)), width, 0);
+    held.into_values()
+        .flat_map(BTreeMap::into_values)
+        .flat_map(|series| series.0)
+        .collect()
+}
+
+fn fine(user: u64, bins: std::ops::Range<u64>) -> Vec<(u64, Bin)> {
+    bins.map(|number| (HOUR + number * 100, bin(number, user)))
+        .collect()
+}
+
+#[test]
+fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    record(&store, 60, 30..40);
+    let hourly = read(&store, 7, Width::Hour);
+    assert_eq!(
+        Vec::from_iter(
+            hourly
+                .iter()
+                .map(|(start, bin)| (start - HOUR, bin.seconds, bin.lost))
+        ),
+        [(0, 600, 195), (3_600, 400, 150)]
+    );
+    merge_all(&store);
+    let store = open(&folder, 1);
+    assert_eq!(store.catalog().0.len(), 4);
+    assert_eq!(
+        (read(&store, 7, Width::Fine), read(&store, 7, Width::Hour)),
+        (fine(7, 30..40), hourly)
+    );
+    // Record an earlier bin, as happens when the clock is set back.
+    record(&store, 60, 29..30);
+    merge_all(&store);
+    assert_eq!(read(&store, 7, Width::Fine), fine(7, 29..40));
+}
+
+#[test]
+fn a_range_gives_its_first_keys_with_all_their_bins() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    record(&store, 3, 0..1);
+    record(&store, 20, 1..2);
+    let range = Range {
+        keys: Key(0)..=Key(u128::MAX),
+        most: 5,
+    };
+    let mut keys: Vec<Key> = (1..=20).map(key).collect();
+    keys.sort();
+    assert_eq!(
+        Vec::from_iter(store.read(&range, Width::Fine, 0).into_keys()),
+        keys[..5]
+    );
+}
+
+#[test]
+fn erasing_a_user_leaves_the_others() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    record(&store, 9, 0..3);
+    merge_all(&store);
+    record(&store, 9, 3..4);
+    store.memory().open.add_line(key(7), bin(0, 1));
+    store.erase(&Key::of_user(b"USER7")).unwrap();
+    assert_eq!(
+        (read(&store, 7, Width::Fine), read(&store, 7, Width::Hour)),
+        (vec![], vec![])
+    );
+    assert_eq!(read(&store, 8, Width::Fine), fine(8, 0..4));
+}
+
+#[test]
+fn a_damaged_file_is_a_gap() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    record(&store, 9, 0..3);
+    let (name, entry) = store
+        .catalog()
+        .0
+        .first_key_value()
+        .map(|(name, entry)| (*name, *entry))
+        .unwrap();
+    fs::write(store.path(name, entry), "damaged file").unwrap();
+    assert_eq!(read(&store, 7, Width::Fine), fine(7, 1..3));
+    merge_all(&store);
+    assert_eq!(read(&store, 7, Width::Fine), fine(7, 1..3));
+    assert!(store.metrics.get(Counter::QualityDamaged) > 0);
+}
+
+#[test]
+fn a_copy_arrives_whole_although_chunks_are_lost_and_lacks_forgotten_users() {
+    let folder = tempfile::tempdir().unwrap();
+    let (own, other) = (open(&folder, 1), open(&folder, 2));
+    record(&own, 3_000, 0..2);
+    let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+    receiver.forget(&other, Key::of_user(b"user9"), std::time::Duration::ZERO);
+    for second in 0..200 {
+        let now = std::time::Duration::from_secs(second);
+        let Some((to, chunk)) = sender.poll(&own, &[other.me], now).unwrap() else {
+            continue;
+        };
+        assert_eq!(to, other.me);
+        if second != 1 {
+            let receipt = receiver.take(&other, own.me, &chunk, now, |_| true);
+            sender.take(&own, to, &receipt, now).unwrap();
+        }
+    }
+    assert_eq!(sender.take_failures(), 1);
+    assert!(own.catalog().0.values().all(|entry| !entry.is_local));
+    assert_eq!(
+        (read(&other, 7, Width::Fine), read(&other, 9, Width::Fine)),
+        (fine(7, 0..2), vec![])
+    );
+}
+
+/// Verifies the sizes stated in `docs/line-quality.md`.
+#[test]
+fn a_busy_line_takes_631_bytes_per_hour_and_38_when_the_fine_bins_have_expired() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    for number in 0..36 {
+        store.memory().rotate(HOUR + number * 100);
+        (0..500).for_each(|user| _ = store.memory().open.add_line(key(user), bin(0, 12)));
+        store.memory().rotate(0);
+        let block = store.memory().unwritten[0].clone();
+        store.write(&block, 0).unwrap();
+    }
+    merge_all(&store);
+    assert_eq!(
+        Vec::from_iter(store.catalog().0.values().map(|entry| entry.bytes / 500)),
+        [631, 38]
+    );
+}
+
+/// Format 1, as the first release with series wrote it.
+#[test]
+fn stored_files_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(&folder, 1);
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/quality/stored")).unwrap() {
+        let file = file.unwrap();
+        fs::copy(file.path(), store.folder.join(file.file_name())).unwrap();
+    }
+    store.load().unwrap();
+    assert_eq!(read(&store, 2, Width::Fine), fine(2, 0..3));
+    assert_eq!(
+        read(&store, 2, Width::Hour),
+        [(HOUR, bin(0, 2).then(bin(1, 2)).then(bin(2, 2)))]
+    );
+}

@@ -1,0 +1,213 @@
+//! The thread that writes, merges, copies and deletes the files of series.
+
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_io::clock;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::throttled;
+
+use super::messages::{Chunk, Message, Receipt};
+use super::replication::{Receiver, Sender};
+use super::{Key, Quality, Width, lock};
+use crate::watchers::disk_space;
+
+const LOG_TARGET: &str = "holdfast::quality::writer";
+
+/// How often the retention, the quota and the free space are checked.
+const UPKEEP: Duration = Duration::from_secs(5);
+/// The free space that the series leave for the Raft log, in addition to space for two snapshots. It is twice
+/// the level at which a node warns.
+const RESERVE_BYTES: u64 = (2 * disk_space::FREE_SPACE_MIN_MIB) << 20;
+/// An hour is merged this long after its end, when the last copies have arrived. Members merge at different times.
+const MERGE_DELAY_S: u64 = 200;
+const MERGE_STAGGER_S: u64 = 30;
+/// A generous estimate of the bytes that one line needs in a part.
+const PART_BYTES_PER_LINE: u64 = 64;
+/// How long a stopping node waits for another member to receive its last part.
+const LAST_COPY_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub enum Event {
+    /// The recorder has finished a block.
+    Block,
+    Chunk(NodeId, Chunk),
+    Receipt(NodeId, Receipt),
+    Forget(RangeInclusive<Key>, mpsc::Sender<io::Result<()>>),
+    Stop,
+}
+
+struct Writer<'a> {
+    quality: &'a Quality,
+    sender: Sender,
+    receiver: Receiver,
+    /// Whether the catalog matches the directory. Cleared after any error, so that the catalog is reloaded.
+    is_loaded: bool,
+}
+
+pub fn run(quality: &Quality, events: &mpsc::Receiver<Event>) {
+    let mut writer = Writer {
+        quality,
+        sender: Sender::default(),
+        receiver: Receiver::default(),
+        is_loaded: false,
+    };
+    let (mut next_upkeep, mut stop_at) = (Duration::ZERO, None);
+    loop {
+        if stop_at.is_none() && clock::since_boot() >= next_upkeep {
+            writer.attempt(Writer::upkeep);
+            next_upkeep = clock::since_boot() + UPKEEP;
+        }
+        writer.attempt(Writer::write_blocks);
+        writer.attempt(Writer::copy);
+        let now = clock::since_boot();
+        if stop_at.is_some_and(|deadline| writer.sender.is_idle() || now >= deadline) {
+            return;
+        }
+        match events.recv_timeout(stop_at.unwrap_or(next_upkeep).saturating_sub(now)) {
+            Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => {
+                stop_at = Some(clock::since_boot() + LAST_COPY_TIMEOUT)
+            }
+            Ok(event) => writer.attempt(|writer| writer.handle(event)),
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+    }
+}
+
+impl Writer<'_> {
+    fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
+        if let Err(error) = work(self) {
+            self.is_loaded = false;
+            let folder = self.quality.store.folder().display();
+            let text = format!(
+                "cannot store the measurements of lines in {folder}: {error}; their graphs will have a gap"
+            );
+            throttled!(warn, target: LOG_TARGET, "{text}");
+            self.quality.store.set_warning(Some(text));
+        }
+    }
+
+    fn load(&mut self) -> io::Result<()> {
+        if !self.is_loaded {
+            self.quality.store.load()?;
+            self.is_loaded = true;
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, event: Event) -> io::Result<()> {
+        let (quality, now) = (self.quality, clock::since_boot());
+        match event {
+            Event::Chunk(from, chunk) => {
+                let make_room = |bytes| {
+                    quality.retention().seconds(None) > 0 && make_room(quality, bytes).unwrap_or(false)
+                };
+                let receipt = self.receiver.take(&quality.store, from, &chunk, now, make_room);
+                quality.send(from, &Message::Receipt(receipt));
+            }
+            Event::Receipt(from, receipt) => self.sender.take(&quality.store, from, &receipt, now)?,
+            Event::Forget(keys, done) => {
+                self.sender.restart();
+                self.receiver.forget(&quality.store, keys.clone(), now);
+                // The operator may have stopped waiting.
+                let _ = done.send(self.load().and_then(|()| quality.store.erase(&keys)));
+            }
+            Event::Block | Event::Stop => {}
+        }
+        Ok(())
+    }
+
+    /// Writes the finished blocks to disk. A block that cannot be written is dropped.
+    fn write_blocks(&mut self) -> io::Result<()> {
+        let (quality, store) = (self.quality, &self.quality.store);
+        let oldest = || store.memory().unwritten.front().cloned();
+        while let Some(block) = oldest() {
+            let bins = block.bins.len() as u64;
+            let written = self
+                .load()
+                .and_then(|()| match make_room(quality, bins * PART_BYTES_PER_LINE)? {
+                    true => store.write(&block, clock::unix().as_millis() as u64),
+                    false => Err(io::Error::other(
+                        "there is no room; free some space, or raise [quality] megabytes",
+                    )),
+                });
+            store.discard(&block);
+            written.inspect_err(|_| quality.common.metrics.add(Counter::QualityDropped, bins))?;
+            store.set_warning(None);
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self) -> io::Result<()> {
+        let (quality, now) = (self.quality, clock::since_boot());
+        let Some(members) = quality.common.members.as_ref().filter(|_| self.is_loaded) else {
+            return Ok(());
+        };
+        let me = quality.common.table.published().me();
+        let mut others: Vec<NodeId> = lock(&quality.claims).senders(now).collect();
+        // Prefer the next member by ID, wrapping around. Witnesses come last, because they often have small
+        // disks.
+        others.sort_by_key(|node| (members.is_witness(*node), *node < me, *node));
+        if let Some((to, chunk)) = self.sender.poll(&quality.store, &others, now)? {
+            quality.send(to, &Message::Chunk(chunk));
+        }
+        quality
+            .common
+            .metrics
+            .add(Counter::QualityCopiesFailed, self.sender.take_failures());
+        Ok(())
+    }
+
+    /// Deletes expired files and merges parts. Does at most one merge per call, so that events do not wait
+    /// long.
+    fn upkeep(&mut self) -> io::Result<()> {
+        self.load()?;
+        let (quality, store, now) = (self.quality, &self.quality.store, clock::unix().as_secs());
+        store.prune(quality.retention(), now)?;
+        make_room(quality, 0)?;
+        let delay = MERGE_DELAY_S + quality.common.table.published().me().get() % 10 * MERGE_STAGGER_S;
+        let catalog = store.catalog();
+        let Some((slice, width)) = catalog.next_merge(quality.retention(), now, now.saturating_sub(delay))
+        else {
+            return Ok(());
+        };
+        let bytes = catalog
+            .sources(slice, width)
+            .iter()
+            .map(|name| catalog.0[name].bytes)
+            .sum();
+        drop(catalog);
+        // Freeing space may delete the source files.
+        if make_room(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {
+            let is_own_hour = width == Width::Hour && slice.origin == quality.common.table.published().me();
+            store.merge(slice, width, is_own_hour && self.sender.take_is_split(slice.hour))?;
+        }
+        Ok(())
+    }
+}
+
+/// Deletes old files until `bytes` more fit within the quota and the Raft log's reserve stays free. Returns
+/// `false` if they would not fit even with all files deleted. In that case, it deletes only what already
+/// exceeds the limits.
+fn make_room(quality: &Quality, bytes: u64) -> io::Result<bool> {
+    let (common, store) = (&quality.common, &quality.store);
+    let (quota_mib, used) = (common.config.load().quality.megabytes, store.catalog().bytes());
+    common.metrics.set_limit(Limit::QualityDisk, quota_mib);
+    common.metrics.set_current(Limit::QualityDisk, used >> 20);
+    let reserve = RESERVE_BYTES + 2 * common.table.published().status().snapshot_octets;
+    let free = disk_space::free_bytes(store.folder())?;
+    let allowed = (quota_mib << 20).min(free.saturating_add(used).saturating_sub(reserve));
+    let fits = bytes <= allowed;
+    let excess = (used + if fits { bytes } else { 0 }).saturating_sub(allowed);
+    if excess > 0 {
+        common.metrics.hit(Limit::QualityDisk);
+        let victims = store
+            .catalog()
+            .victims(excess, quality.retention(), clock::unix().as_secs());
+        store.delete(&victims)?;
+    }
+    Ok(fits)
+}

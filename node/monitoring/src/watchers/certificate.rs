@@ -1,0 +1,26 @@
+//! Logs a daily warning when this node's certificate is about to expire.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_config::Config;
+use holdfast_runtime::peers::credentials;
+
+const LOG_TARGET: &str = "holdfast::watchers::certificate";
+
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_secs(86_400);
+
+/// Checks the certificate's expiry once a day. Spawn it as a task.
+pub async fn keep(config: Arc<ArcSwap<Config>>) {
+    let mut ticks = tokio::time::interval(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let config = config.load();
+        let Some(cluster) = &config.cluster else { return };
+        if let Some(text) = credentials::ends_soon(cluster, config.node.id) {
+            tracing::warn!(target: LOG_TARGET, "{text}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Checks whether this node is fit to own tunnels, for example whether it reaches RADIUS and has all filters
+//! in use. Sends the result and the digests of the configuration to the other members.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_config::{Config, LocalUse};
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::Condition;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::config_diff::Settings;
+use holdfast_runtime::members::fitness::{Lack, Note, View};
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::metrics::Counter;
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "holdfast::watchers::fitness";
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// Unchanged digests are repeated for members that have connected since.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Assesses this member's fitness periodically, until the task is aborted.
+pub async fn keep(shared: Arc<Shared>) {
+    let Some(members) = &shared.members else { return };
+    let (mut before, mut config) = (Note::default(), shared.config.load_full());
+    loop {
+        let previous = std::mem::replace(&mut config, shared.config.load_full());
+        let view = view(&shared, members, &config, !Arc::ptr_eq(&previous, &config));
+        let note = members.fitness().handle_view(clock::since_boot(), view);
+        members.send_fitness(&note);
+        let wanted = members.fitness().wanted_checks();
+        shared.radius.check(wanted);
+        log_changes(&shared, &before, &note);
+        before = note;
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Sends the digests of this member's configuration until its task is aborted.
+pub async fn share_settings(common: Common) {
+    let Some(members) = &common.members else { return };
+    loop {
+        let config = common.config.load_full();
+        let copy = config.clone();
+        let Ok(settings) = tokio::task::spawn_blocking(move || Settings::of(&copy)).await else {
+            return;
+        };
+        let mut due = Instant::now();
+        while Arc::ptr_eq(&config, &common.config.load()) {
+            if Instant::now() >= due {
+                members.share_settings(&settings);
+                due = Instant::now() + SETTINGS_INTERVAL;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Returns what a member or a standalone node is missing, such as a filter or a reachable RADIUS server.
+pub fn lacks(common: &Common, node: NodeId) -> BTreeSet<Lack> {
+    match &common.members {
+        Some(members) => members.lacks(node),
+        None => common
+            .directory
+            .missing_filters()
+            .into_iter()
+            .map(|name| Lack::Filter { name })
+            .collect(),
+    }
+}
+
+/// Returns the result of `lacks` as status warnings, which name the node and the effect on its tunnels.
+pub fn conditions(common: &Common, node: NodeId) -> Vec<Condition> {
+    let effect = match &common.members {
+        Some(members) if members.is_unfit(node) => ". Until then, other members serve its tunnels",
+        Some(_) => ". It keeps its tunnels while no healthy member is better off",
+        None => "",
+    };
+    let describe = |lack: &Lack| {
+        let mut condition = lack.condition(format_args!("node {node}"));
+        condition.node = node.get();
+        if lack.affects_tunnels() {
+            condition.text += effect;
+        }
+        condition
+    };
+    lacks(common, node).iter().map(describe).collect()
+}
+
+fn view(shared: &Shared, members: &Members, config: &Config, is_reloaded: bool) -> View {
+    let me = config.node.id;
+    let others = members.group().all().into_iter().filter(|node| *node != me);
+    View {
+        me,
+        is_witness: members.is_witness(me),
+        owns_groups: shared.table.published().own_groups().next().is_some(),
+        has_radius: config.aaa.local != LocalUse::Only
+            && config.radius.iter().any(|server| server.auth_port != 0),
+        has_local_users: !config.users.is_empty(),
+        is_reloaded,
+        missing_filters: shared.directory.missing_filters(),
+        reach: shared.radius.reach(),
+        peers: others.map(|node| (node, members.peer(node))).collect(),
+    }
+}
+
+fn log_changes(shared: &Shared, before: &Note, now: &Note) {
+    for lack in now.lacks.difference(&before.lacks) {
+        tracing::error!(target: LOG_TARGET, "{}", lack.text("this node"));
+    }
+    for lack in before.lacks.difference(&now.lacks) {
+        let Condition { code, subject, .. } = lack.condition("this node");
+        tracing::info!(target: LOG_TARGET, code, subject, "a problem of this node has ended");
+    }
+    if now.is_unfit && !before.is_unfit {
+        shared.metrics.count(Counter::Unfit);
+        tracing::warn!(target: LOG_TARGET, "this node gives up its tunnel groups, because another member can serve them better");
+    }
+}

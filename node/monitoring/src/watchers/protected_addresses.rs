@@ -1,0 +1,291 @@
+//! Maintains the addresses that subscribers must not reach ([`holdfast_dataplane::protect`]), and sends them to
+//! the packet threads. The list covers this host, the other members, the routers, the LACs and `[protect]`.
+//!
+//! ```text
+//!   kernel: local table, next hops --+
+//!   BIRD and [anycast]: routers -----+--> protected set --> the packet threads
+//!   table: LACs with tunnels --------+
+//!   reports of the other members ----+    addresses of this host and its routers --> the other members
+//! ```
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::table::Table;
+use holdfast_config::Config;
+use holdfast_config::values::networks;
+use holdfast_dataplane::filter::Rule;
+use holdfast_dataplane::{Protected, TableUpdate};
+use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
+use holdfast_runtime::members::{Members, host_addresses};
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use ipnet::IpNet;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::MissedTickBehavior;
+
+use super::reachability::{Outlook, SpeakerSays};
+
+const LOG_TARGET: &str = "holdfast::watchers::protect";
+
+/// A new address is protected within this time. A poll takes a few microseconds per LAC.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// This host's addresses are resent every Nth poll, for members that have started since.
+const LOOKS_PER_WORD: u32 = 5;
+
+/// The maximum number of networks in one log line.
+const SAID_MAX: usize = 12;
+
+/// The addresses to protect, and the rules that exempt traffic from the protection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Wanted {
+    networks: BTreeSet<IpNet>,
+    lacs: BTreeSet<IpAddr>,
+    open: Vec<Rule>,
+}
+
+/// The addresses that are read from the kernel's routing tables.
+#[derive(Clone, Debug, Default)]
+struct Host {
+    /// The addresses that the kernel delivers locally.
+    own: BTreeSet<IpNet>,
+    /// The next hops towards the LACs and the internet.
+    routers: BTreeSet<IpAddr>,
+}
+
+/// Sends the initial protected addresses to the packet threads. Call it before they receive the sessions of
+/// `table`.
+pub async fn before_sessions(common: &Common, table: &Table) {
+    let rows = table.tunnels().map(|(_, tunnel)| tunnel.row());
+    let lacs = rows
+        .filter(|row| row.state() == TunnelState::Established)
+        .filter_map(|row| Some(row.peer.as_ref()?.to_std()?.ip()))
+        .collect();
+    let looked = ask(&lacs).await;
+    note_failure(&looked, &mut false, &common.metrics);
+    let config = common.config.load();
+    let beside = beside(&config, &looked.unwrap_or_default(), &Outlook::default());
+    // Ignore the error, because the exit of a packet thread stops the node anyway.
+    let _ = common
+        .dataplane
+        .update(Wanted::of(common, &config, beside, lacs).update());
+}
+
+/// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
+pub async fn start(common: Common, outlook: Arc<ArcSwap<Outlook>>) -> JoinHandle<()> {
+    let (first, is_over) = oneshot::channel();
+    let task = tokio::spawn(keep(common, outlook, Some(first)));
+    // The task drops the sender after its first poll.
+    let _ = is_over.await;
+    task
+}
+
+async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<oneshot::Sender<()>>) {
+    let (mut host, mut told, mut said) = (Host::default(), Wanted::default(), Vec::new());
+    let mut is_failing = false;
+    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for number in 0u32.. {
+        ticks.tick().await;
+        let lacs: BTreeSet<IpAddr> = common.directory.established_lacs().map(|(lac, _)| lac).collect();
+        let looked = ask(&lacs).await;
+        note_failure(&looked, &mut is_failing, &common.metrics);
+        host = looked.unwrap_or(host);
+        let config = common.config.load_full();
+        let beside = beside(&config, &host, &outlook.load());
+        if let Some(members) = &common.members {
+            let order = host_addresses::encode(&beside.iter().copied().collect::<Vec<_>>());
+            if order != said || number % LOOKS_PER_WORD == 0 {
+                members.peers().order_all(&order);
+                said = order;
+            }
+        }
+        let wanted = Wanted::of(&common, &config, beside, lacs);
+        if wanted != told {
+            log_change(&told.networks, &wanted.networks);
+            told = wanted;
+            if common.dataplane.update(told.update()).is_err() {
+                return;
+            }
+        }
+        first.take();
+    }
+}
+
+impl Wanted {
+    fn of(common: &Common, config: &Config, beside: BTreeSet<IpNet>, lacs: BTreeSet<IpAddr>) -> Self {
+        Self {
+            networks: all_networks(config, common.members.as_deref(), beside),
+            lacs,
+            open: config.open_to_subscribers(),
+        }
+    }
+
+    fn update(&self) -> TableUpdate {
+        let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
+        TableUpdate::Protected(Arc::new(Protected::new(networks, lacs, self.open.clone())))
+    }
+}
+
+/// Reads the local addresses and next hops from the kernel, on a thread that may block.
+async fn ask(lacs: &BTreeSet<IpAddr>) -> io::Result<Host> {
+    let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
+    let looked = tokio::task::spawn_blocking(move || {
+        let mut netlink = Netlink::open()?;
+        let own = netlink.own_networks()?.into_iter().collect();
+        let mut routers = BTreeSet::new();
+        for place in places {
+            routers.extend(netlink.find_routers(place)?);
+        }
+        Ok(Host { own, routers })
+    });
+    looked.await.unwrap_or_else(|error| Err(io::Error::other(error)))
+}
+
+fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metrics) {
+    match looked {
+        Err(error) => {
+            metrics.count(Counter::HostLooksFailed);
+            if !std::mem::replace(is_failing, true) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "cannot read this host's addresses from the kernel, so newly added addresses are not \
+                     protected from subscribers: {error}"
+                );
+            }
+        }
+        Ok(_) => *is_failing = false,
+    }
+}
+
+/// Returns the addresses of this host and its adjacent routers, without reserved ranges such as loopback and
+/// multicast.
+fn beside(config: &Config, host: &Host, outlook: &Outlook) -> BTreeSet<IpNet> {
+    let mut routers = host.routers.clone();
+    routers.extend(config.anycast.iter().flat_map(|anycast| &anycast.neighbours));
+    if let Some(SpeakerSays::Routers(spoken_to)) = &outlook.speaker {
+        routers.extend(spoken_to.keys());
+    }
+    let mut beside = host.own.clone();
+    beside.extend(routers.into_iter().map(IpNet::from));
+    beside.retain(|net| networks::nobodys(net).is_none());
+    beside
+}
+
+/// Returns all protected networks except the LACs. The last argument has the addresses of this host and its
+/// routers.
+fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
+    let mut networks = beside;
+    networks.extend(networks::nobodys_all());
+    networks.extend(&config.protect.networks);
+    for member in &config.members {
+        networks.extend(member.address.ip().map(IpNet::from));
+        if let Some(members) = members {
+            networks.extend(members.hosts().of(member.id));
+        }
+    }
+    let found = members.map_or_else(Vec::new, |members| members.peers().addresses());
+    networks.extend(found.into_iter().map(|(_, ip)| IpNet::from(ip)));
+    // Omit IPv6 multicast and link-local addresses, because such packets never leave a subscriber's link.
+    networks.retain(|net| match net {
+        IpNet::V4(_) => true,
+        IpNet::V6(net) => !net.network().is_multicast() && !net.network().is_unicast_link_local(),
+    });
+    networks
+}
+
+fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
+    let is_somebodys = |net: &&IpNet| networks::nobodys(net).is_none();
+    let (added, removed) = (now.difference(before), before.difference(now));
+    let (added, removed) = (
+        list(added.filter(is_somebodys)),
+        list(removed.filter(is_somebodys)),
+    );
+    if !(added.is_empty() && removed.is_empty()) {
+        tracing::info!(
+            target: LOG_TARGET,
+            added,
+            removed,
+            "the set of addresses protected from subscribers has changed; use [protect] to add addresses or \
+             exceptions"
+        );
+    }
+}
+
+fn list<'a>(networks: impl Iterator<Item = &'a IpNet>) -> String {
+    let mut networks: Vec<String> = networks.map(ToString::to_string).collect();
+    let more = networks.len().saturating_sub(SAID_MAX);
+    networks.truncate(SAID_MAX);
+    if more > 0 {
+        networks.push(format!("and {more} more"));
+    }
+    networks.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::test_config;
+    use holdfast_io::anycast::bird_client::Router;
+
+    use super::*;
+
+    fn net(text: &str) -> IpNet {
+        text.parse().expect("a network")
+    }
+
+    #[test]
+    fn everything_between_the_subscribers_and_the_carrier_is_protected() {
+        let config = test_config::with(
+            "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n[protect]\nnetworks = [\"10.99.0.0/16\"]\n",
+        );
+        let host = Host {
+            own: ["10.1.1.2/32", "10.1.1.255/32", "ff00::/8", "fe80::2/128"]
+                .map(net)
+                .into(),
+            routers: [IpAddr::from([10, 2, 1, 1])].into(),
+        };
+        let outlook = Outlook {
+            speaker: Some(SpeakerSays::Routers(
+                [(IpAddr::from([10, 3, 1, 1]), Router::default())].into(),
+            )),
+            ..Outlook::default()
+        };
+        let all = all_networks(&config, None, beside(&config, &host, &outlook));
+        for expected in [
+            "10.1.1.1/32",
+            "10.1.1.2/32",
+            "10.1.1.255/32",
+            "10.2.1.1/32",
+            "10.3.1.1/32",
+            "10.99.0.0/16",
+            "127.0.0.0/8",
+            "224.0.0.0/4",
+        ] {
+            assert!(all.contains(&net(expected)), "{expected}: {all:?}");
+        }
+        assert!(!all.iter().any(|net| net.contains(&IpAddr::from([100, 64, 0, 9]))));
+        assert!(
+            !all.contains(&net("ff00::/8")),
+            "every packet of IPv6 would be looked at"
+        );
+    }
+
+    #[test]
+    fn a_line_of_the_log_has_an_end() {
+        let many: Vec<IpNet> = (0..20)
+            .map(|last| IpNet::from(IpAddr::from([10, 0, 0, last])))
+            .collect();
+        let text = list(many.iter());
+        assert!(
+            text.starts_with("10.0.0.0/32, ") && text.ends_with(", and 8 more"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,316 @@
+//! Checks five times per second whether this node can reach the LACs and the core, and reports the result to
+//! the other members.
+//!
+//! ```text
+//!   kernel: routes, by netlink --+
+//!   BIRD: routers that are up ---+--> evaluate --> ways::Lookout, one per side --+--> the other members
+//!                                                                                +--> readiness
+//! ```
+
+mod route_evaluation;
+mod route_query;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::limits::{WAY_FAILED_LOOKS, WAY_LOOK_INTERVAL_MS};
+use holdfast_cluster::ways::{Found, Lookout, Sample, Way, Ways};
+use holdfast_config::Config;
+use holdfast_io::anycast::bird_client::Routers;
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use tokio::time::MissedTickBehavior;
+
+use self::route_evaluation::{Look, Sides};
+use self::route_query::Kernel;
+
+const LOG_TARGET: &str = "holdfast::watchers::ways";
+
+/// The sample of LACs is refreshed every Nth poll, which is every two seconds.
+const LOOKS_PER_SAMPLE: u32 = 10;
+
+/// The result of the last reachability check, from which the node's readiness is derived.
+#[derive(Clone, Debug, Default)]
+pub struct Outlook {
+    /// The reachability of the LACs and the core. `None` before the first check.
+    pub ways: Option<Ways>,
+    /// The state of BIRD. `None` if the node announces no routes.
+    pub speaker: Option<SpeakerSays>,
+    /// The routers that are down.
+    pub down: BTreeSet<IpAddr>,
+}
+
+/// The result of querying BIRD.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SpeakerSays {
+    /// BIRD does not answer. The text is the error.
+    Nothing(String),
+    /// This process has no permission to open BIRD's control socket.
+    Forbidden,
+    /// BIRD has reported the state of its BGP neighbours.
+    Routers(Routers),
+}
+
+/// The state of the TUN device, through which subscribers are reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Device {
+    /// The device is open.
+    Open,
+    /// The device could not be opened, so the node forwards no packets and accepts no calls.
+    Missing,
+    /// The node runs without a device, as the configuration allows.
+    None,
+}
+
+/// Checks the reachability periodically. Spawn it as a task.
+pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device) {
+    let config = common.config.load_full();
+    let me = config.node.id;
+    let members = common.members.as_ref();
+    let mut watch = Watch::new(&config, device, common.metrics.clone(), members.is_some());
+    let mut kernel = Kernel::new(&config, watch.tun, common.ipsec.clone());
+    let mut sample = Sample::default();
+    let mut needs_none = false;
+    let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for number in 0u32.. {
+        ticks.tick().await;
+        if let Some(members) = members.filter(|members| members.is_witness(me))
+            && common.table.published().own_groups().next().is_none()
+        {
+            // A witness without groups serves no LACs, so there is nothing to check.
+            members.set_ways(Ways::UNSAID);
+            outlook.store(Arc::new(Outlook {
+                ways: Some(Ways::UNSAID),
+                ..Outlook::default()
+            }));
+            continue;
+        }
+        // Refresh an empty sample at every poll, because a new member receives its table and its first LACs
+        // all at once.
+        if is_sample_due(&sample, number) {
+            let elsewhere = members.map_or_else(Vec::new, |members| members.peers().addresses());
+            // Skip LACs that dial another member's own address, because only that member can answer them.
+            let is_common = |(_, dialled): &(IpAddr, IpAddr)| elsewhere.iter().all(|(_, own)| own != dialled);
+            let lacs = common.directory.established_lacs().filter(is_common);
+            sample.renew(lacs, !watch.lacs.way().is_sure());
+            // If the up-to-date table has no LACs, this node must not rank below a member that still has a
+            // former LAC in its sample.
+            needs_none = sample.is_empty() && common.table.published().caught_up();
+        }
+        let (asked, look, silent) = ask(kernel, sample.clone()).await;
+        kernel = asked.unwrap_or_else(|| Kernel::new(&config, watch.tun, common.ipsec.clone()));
+        let others_have_core = members.is_some_and(|members| members.others_reach_core(me));
+        let mut ways = watch.handle_look(&look, others_have_core);
+        if needs_none && ways.lacs == Way::Unknown {
+            ways.lacs = Way::Unsaid;
+        }
+        if let Some(members) = members {
+            members.set_ways(ways);
+        }
+        let before = outlook.load_full();
+        let next = before.after(ways, &look, silent);
+        log_changes(&before, &next);
+        outlook.store(Arc::new(next));
+    }
+}
+
+/// Whether the poll with this number must choose its LACs from the session table again.
+pub fn is_sample_due(sample: &Sample, poll: u32) -> bool {
+    poll.is_multiple_of(LOOKS_PER_SAMPLE) || sample.is_empty()
+}
+
+/// Records the routes to the core that one poll has found. If the reachability has changed, returns whether it is lost.
+pub fn check_core(
+    core: &mut Lookout,
+    mut routes: BTreeMap<IpAddr, Found>,
+    others_have_core: bool,
+) -> Option<bool> {
+    // A route that no member has ever had does not count as lost.
+    if core.is_unproven() && !others_have_core && routes.values().all(|found| *found == Found::Nothing) {
+        routes.clear();
+    }
+    core.handle_look(&routes, true)
+}
+
+/// Runs one query on a thread that may block. Returns `kernel` for reuse, or `None` if the query panicked.
+async fn ask(mut kernel: Kernel, lacs: Sample) -> (Option<Kernel>, io::Result<Look>, Option<io::Error>) {
+    let looked = tokio::task::spawn_blocking(move || {
+        let (look, silent) = kernel.look(&lacs);
+        (Some(kernel), look, silent)
+    });
+    let panicked = |error| (None, Err(io::Error::other(error)), None);
+    looked.await.unwrap_or_else(panicked)
+}
+
+impl Outlook {
+    /// Returns the status after another poll. Values that the poll could not determine are kept.
+    fn after(&self, ways: Ways, look: &io::Result<Look>, silent: Option<io::Error>) -> Self {
+        let said = look.as_ref().ok().and_then(|look| look.routers.clone());
+        let speaker = match (said, silent) {
+            (Some(routers), _) => Some(SpeakerSays::Routers(routers)),
+            (None, Some(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                Some(SpeakerSays::Forbidden)
+            }
+            (None, Some(error)) => Some(SpeakerSays::Nothing(error.to_string())),
+            (None, None) => self.speaker.clone(),
+        };
+        Self {
+            ways: Some(ways),
+            speaker,
+            down: look
+                .as_ref()
+                .map_or_else(|_| self.down.clone(), |look| look.down()),
+        }
+    }
+}
+
+/// Tracks the reachability of the LACs and the core across polls.
+struct Watch {
+    device: Device,
+    is_member: bool,
+    sides: Sides,
+    /// The index of the TUN device. A route through it cannot lead to a LAC.
+    tun: Option<u32>,
+    lacs: Lookout,
+    core: Lookout,
+    /// Whether any poll has found a route to the internet.
+    internet: bool,
+    metrics: Arc<Metrics>,
+}
+
+impl Watch {
+    fn new(config: &Config, device: Device, metrics: Arc<Metrics>, is_member: bool) -> Self {
+        let tun = nix::net::if_::if_nametoindex(config.tun.name.as_str()).ok();
+        Self {
+            device,
+            is_member,
+            sides: sides(config),
+            tun: tun.filter(|_| device == Device::Open),
+            lacs: Lookout::default(),
+            core: Lookout::default(),
+            internet: false,
+            metrics,
+        }
+    }
+
+    fn handle_look(&mut self, look: &io::Result<Look>, others_have_core: bool) -> Ways {
+        match look {
+            Ok(look) => {
+                if self.lacs.is_unknown() {
+                    tracing::info!(target: LOG_TARGET, "the kernel answers route lookups again");
+                }
+                self.judge(look, others_have_core);
+            }
+            Err(error) => {
+                self.metrics.count(Counter::WayLooksFailed);
+                self.core.handle_failure();
+                if self.lacs.handle_failure() {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        looks = WAY_FAILED_LOOKS,
+                        "route lookups in the kernel fail, so this node cannot detect the loss or return of \
+                         its route to the LACs or to the core: {error}"
+                    );
+                }
+            }
+        }
+        Ways {
+            lacs: self.lacs.way(),
+            core: match self.device {
+                Device::Missing => Way::Lost,
+                Device::None => Way::Unsaid,
+                Device::Open => self.core.way(),
+            },
+        }
+    }
+
+    fn judge(&mut self, look: &Look, others_have_core: bool) {
+        let all_routers = look.down().is_empty();
+        let lacs = look.lacs(&self.sides, self.tun);
+        if let Some(lost) = self.lacs.handle_look(&lacs, all_routers) {
+            self.note(lost, Counter::WaysLost);
+            log_lacs(lost, self.is_member, lacs.keys().next().copied());
+        }
+        self.internet |= look.shows_internet();
+        let core = look.core(&self.sides, self.tun, self.internet);
+        if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
+            self.note(lost, Counter::CoreWaysLost);
+            log_core(lost, self.is_member);
+        }
+    }
+
+    fn note(&self, lost: bool, counter: Counter) {
+        if lost {
+            self.metrics.count(counter);
+        }
+    }
+}
+
+fn sides(config: &Config) -> Sides {
+    let of = |list: fn(&holdfast_config::AnycastConfig) -> &Vec<IpAddr>| {
+        let list = config.anycast.as_ref().map(list);
+        list.into_iter().flatten().copied().collect()
+    };
+    Sides {
+        lacs: of(|anycast| &anycast.lac_neighbours),
+        core: of(|anycast| &anycast.core_neighbours),
+    }
+}
+
+/// Logs the loss or return of the route to the LACs. `member` is true in a cluster, where other nodes may
+/// take over.
+fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
+    let lac = lac.map_or_else(String::new, |lac| lac.to_string());
+    let (gives, takes) = groups(member);
+    if lost {
+        tracing::error!(
+            target: LOG_TARGET,
+            "this node has lost its way to the LACs (no usable route){gives}; check its routes (\"ip route \
+             get {lac} from ADDRESS\", with the address that the LACs dial) and its BGP sessions (\"birdc \
+             show protocols\")"
+        );
+    } else {
+        tracing::info!(target: LOG_TARGET, "this node has a route to the LACs again{takes}");
+    }
+}
+
+fn log_core(lost: bool, member: bool) {
+    let (gives, takes) = groups(member);
+    if lost {
+        tracing::error!(
+            target: LOG_TARGET,
+            "this node has lost its way to the core (no usable route){gives}; subscriber packets that arrive \
+             here are dropped; check its routes (\"ip route\") and its BGP sessions (\"birdc show \
+             protocols\")"
+        );
+    } else {
+        tracing::info!(target: LOG_TARGET, "this node has a route to the core again{takes}");
+    }
+}
+
+/// Returns the log text that describes the effect on a member's groups: first for a lost route, then for a
+/// restored one.
+fn groups(member: bool) -> (&'static str, &'static str) {
+    match member {
+        true => (
+            ": its tunnel groups move to nodes that reach both the LACs and the core",
+            " and can own tunnel groups; run \"holdfast cluster undrain\" to give it its share",
+        ),
+        false => ("", ""),
+    }
+}
+
+/// Logs each router that has gone down or come up.
+fn log_changes(before: &Outlook, now: &Outlook) {
+    for router in now.down.difference(&before.down) {
+        tracing::warn!(target: LOG_TARGET, %router, "a router is down");
+    }
+    for router in before.down.difference(&now.down) {
+        tracing::info!(target: LOG_TARGET, %router, "a router is up");
+    }
+}

@@ -1,0 +1,250 @@
+//! Decides from the routes and the routers' states whether the LACs and the core are reachable. This module
+//! does no I/O.
+//!
+//! The routers' states take precedence: a route through a router that is down is ignored, and the default
+//! route proves nothing while any router is down. If the operator has assigned the routers to sides
+//! (`[anycast] lac_neighbours`, `core_neighbours`), a side is reachable while one of its routers is up and
+//! the kernel has a route.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use holdfast_cluster::ways::Found;
+use holdfast_io::anycast::bird_client::Routers;
+use holdfast_io::netlink;
+
+/// The kernel's route to each destination, if there is one.
+pub type Routes = BTreeMap<IpAddr, Option<netlink::Found>>;
+
+/// The routes and router states that one poll has found.
+#[derive(Clone, Debug, Default)]
+pub struct Look {
+    /// The routes to the LACs, with the address that each LAC dials as the source.
+    pub lacs: Routes,
+    /// The routes that a subscriber's packet would take to sample addresses on the internet.
+    pub core: Routes,
+    /// The routes to the configured routers.
+    pub neighbours: Routes,
+    /// The routers' states according to BIRD. `None` if BIRD could not be queried.
+    pub routers: Option<Routers>,
+}
+
+/// The configured assignment of routers to the LAC side and the core side. A router may be in neither list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sides {
+    /// The routers towards the LACs.
+    pub lacs: BTreeSet<IpAddr>,
+    /// The routers towards the core.
+    pub core: BTreeSet<IpAddr>,
+}
+
+impl Look {
+    /// Returns the routers that are down according to BIRD. A router that BIRD does not report is down if no
+    /// link leads to it.
+    pub fn down(&self) -> BTreeSet<IpAddr> {
+        let is_down = |router: &IpAddr| match self.routers.as_ref().and_then(|routers| routers.get(router)) {
+            Some(found) => !found.is_up,
+            // Only a directly connected link gives a route to a router that is more specific than the default
+            // route.
+            None => !is_of_one_link(*router) && self.neighbours[router].is_none_or(|route| route.prefix == 0),
+        };
+        self.neighbours.keys().copied().filter(is_down).collect()
+    }
+
+    /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
+    pub fn lacs(&self, sides: &Sides, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
+        let down = self.down();
+        let judge = |route: &Option<netlink::Found>| judge(*route, &sides.lacs, &down, tun);
+        self.lacs
+            .iter()
+            .map(|(lac, route)| (*lac, judge(route)))
+            .collect()
+    }
+
+    /// Classifies the routes to the core. Any route is sufficient, including the default route.
+    ///
+    /// A network without internet access never has such a route. Until one has been `seen`, the state of the
+    /// core-side routers decides.
+    pub fn core(&self, sides: &Sides, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
+        let down = self.down();
+        let judge = |route: &Option<netlink::Found>| match judge(*route, &sides.core, &down, tun) {
+            Found::Nothing => Found::Nothing,
+            Found::Default | Found::Specific => Found::Specific,
+        };
+        let routes: BTreeMap<IpAddr, Found> = self
+            .core
+            .iter()
+            .map(|(place, route)| (*place, judge(route)))
+            .collect();
+        if seen || self.shows_internet() {
+            return routes;
+        }
+        let state = |router: IpAddr| match down.contains(&router) {
+            true => Found::Nothing,
+            false => Found::Specific,
+        };
+        let routers = self.core_routers(sides).into_iter();
+        routers.map(|router| (router, state(router))).collect()
+    }
+
+    /// Whether there is a route to any of the sample addresses on the internet.
+    pub fn shows_internet(&self) -> bool {
+        self.core.values().any(Option::is_some)
+    }
+
+    /// Returns the configured core-side routers, or by default the routers that are not the next hop to any
+    /// LAC.
+    fn core_routers(&self, sides: &Sides) -> BTreeSet<IpAddr> {
+        if !sides.core.is_empty() {
+            return sides.core.clone();
+        }
+        let gateways: BTreeSet<IpAddr> = self
+            .lacs
+            .values()
+            .flatten()
+            .filter_map(|route| route.gateway)
+            .collect();
+        let others = self.neighbours.keys().copied();
+        match gateways.is_empty() {
+            true => BTreeSet::new(),
+            false => others.filter(|router| !gateways.contains(router)).collect(),
+        }
+    }
+}
+
+fn judge(
+    route: Option<netlink::Found>,
+    side: &BTreeSet<IpAddr>,
+    down: &BTreeSet<IpAddr>,
+    tun: Option<u32>,
+) -> Found {
+    let is_dark = !side.is_empty() && side.is_subset(down);
+    match route {
+        None => Found::Nothing,
+        Some(_) if is_dark => Found::Nothing,
+        Some(route) if tun.is_some() && route.interface == tun => Found::Nothing,
+        Some(route) if route.gateway.is_some_and(|gateway| down.contains(&gateway)) => Found::Nothing,
+        Some(route) if route.prefix == 0 && side.is_empty() => Found::Default,
+        Some(_) => Found::Specific,
+    }
+}
+
+/// Whether `address` is IPv6 link-local. The route to such an address depends on the interface, which the
+/// configuration does not name.
+fn is_of_one_link(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_io::anycast::bird_client::Router;
+
+    use super::*;
+
+    const TUN: Option<u32> = Some(9);
+
+    fn ip(text: &str) -> IpAddr {
+        text.parse().expect("an address")
+    }
+
+    fn route(prefix: u8, interface: u32, gateway: &str) -> Option<netlink::Found> {
+        Some(netlink::Found {
+            prefix,
+            interface: Some(interface),
+            gateway: gateway.parse().ok(),
+        })
+    }
+
+    /// Builds a snapshot with router r1 towards the LACs and r2 towards the core. `up` has their states
+    /// according to BIRD.
+    fn look(lac: Option<netlink::Found>, core: Option<netlink::Found>, up: [bool; 2]) -> Look {
+        let router = |is_up| Router { is_up, announced: 1 };
+        Look {
+            lacs: [(ip("10.10.1.1"), lac)].into(),
+            core: [(ip("198.41.0.4"), core)].into(),
+            neighbours: [
+                (ip("10.1.1.1"), route(24, 1, "")),
+                (ip("10.2.1.1"), route(24, 2, "")),
+            ]
+            .into(),
+            routers: Some([(ip("10.1.1.1"), router(up[0])), (ip("10.2.1.1"), router(up[1]))].into()),
+        }
+    }
+
+    fn one(found: &BTreeMap<IpAddr, Found>) -> Option<Found> {
+        found.values().next().copied()
+    }
+
+    #[test]
+    fn what_leads_back_into_the_node_or_by_a_dead_router_is_no_way() {
+        let cases = [
+            (None, Found::Nothing),
+            (route(24, 9, ""), Found::Nothing),
+            (route(0, 9, ""), Found::Nothing),
+            (route(16, 1, "10.1.1.1"), Found::Nothing),
+            (route(16, 2, "10.2.1.1"), Found::Specific),
+            (route(0, 2, "10.2.1.1"), Found::Default),
+            (route(24, 3, ""), Found::Specific),
+        ];
+        for (found, expected) in cases {
+            let look = look(found, None, [false, true]);
+            assert_eq!(
+                one(&look.lacs(&Sides::default(), TUN)),
+                Some(expected),
+                "{found:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_operators_word_counts_more_than_routes() {
+        let sides = Sides {
+            lacs: [ip("10.1.1.1")].into(),
+            core: [ip("10.2.1.1")].into(),
+        };
+        let by_default = route(0, 2, "10.2.1.1");
+        let up = look(by_default, by_default, [true, true]);
+        assert_eq!(
+            one(&up.lacs(&sides, TUN)),
+            Some(Found::Specific),
+            "r1 is up: any route will do"
+        );
+        let down = look(route(16, 2, "10.2.1.1"), by_default, [false, true]);
+        assert_eq!(one(&down.lacs(&sides, TUN)), Some(Found::Nothing));
+        assert_eq!(one(&down.core(&sides, TUN, true)), Some(Found::Specific));
+        let by_r1 = look(None, route(0, 1, "10.1.1.1"), [true, false]);
+        assert_eq!(one(&by_r1.core(&sides, TUN, true)), Some(Found::Nothing));
+        assert_eq!(
+            one(&by_r1.core(&Sides::default(), TUN, true)),
+            Some(Found::Specific),
+            "a router that offers a route has one"
+        );
+    }
+
+    #[test]
+    fn without_the_internet_the_routers_of_the_core_decide() {
+        let lac = route(16, 1, "10.1.1.1");
+        for (up, expected) in [(true, Found::Specific), (false, Found::Nothing)] {
+            let look = look(lac, None, [true, up]);
+            let core = look.core(&Sides::default(), TUN, false);
+            assert_eq!(core, [(ip("10.2.1.1"), expected)].into());
+            assert_eq!(
+                one(&look.core(&Sides::default(), TUN, true)),
+                Some(Found::Nothing)
+            );
+        }
+        let nobody_knows = look(None, None, [true, true]).core(&Sides::default(), TUN, false);
+        assert!(nobody_knows.is_empty());
+    }
+
+    #[test]
+    fn where_bird_says_nothing_the_links_do() {
+        let mut look = look(None, None, [true, true]);
+        look.routers = None;
+        assert!(look.down().is_empty());
+        look.neighbours.insert(ip("10.1.1.1"), route(0, 2, "10.2.1.1"));
+        look.neighbours.insert(ip("10.2.1.1"), None);
+        look.neighbours.insert(ip("fe80::1"), None);
+        assert_eq!(look.down(), [ip("10.1.1.1"), ip("10.2.1.1")].into());
+    }
+}

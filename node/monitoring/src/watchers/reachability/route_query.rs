@@ -1,0 +1,190 @@
+//! Queries the kernel's routes and BIRD's neighbours. It runs on a thread that may block, because the kernel can be
+//! slow while another process changes many routes.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_cluster::ways::Sample;
+use holdfast_config::Config;
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_io::anycast::bird_client::{Routers, Speaker};
+use holdfast_io::ipsec::Monitor;
+use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
+
+use super::route_evaluation::{Look, Routes};
+
+/// If BIRD does not answer, it is queried only every Nth poll, which is once per second.
+const SILENT_LOOKS: u32 = 5;
+
+/// The connections to the kernel and to BIRD, and the addresses to look up.
+#[derive(Debug)]
+pub struct Kernel {
+    /// Reopened after an error, because a late reply would be read as the reply to the next request.
+    netlink: Option<Netlink>,
+    speaker: Option<Speaker>,
+    ipsec: Arc<Monitor>,
+    /// The device through which subscribers are reached.
+    tun: Option<u32>,
+    /// A pool address that is used as the source in route lookups towards the core.
+    subscriber: Option<IpAddr>,
+    neighbours: Vec<IpAddr>,
+    /// The number of polls since BIRD last answered.
+    silences: u32,
+}
+
+impl Kernel {
+    /// `tun` is the index of the TUN device, if there is one.
+    pub fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
+        let anycast = config.anycast.as_ref();
+        Self {
+            netlink: None,
+            ipsec,
+            speaker: anycast
+                .and_then(|anycast| anycast.speaker())
+                .map(|socket| Speaker::new(socket.to_owned())),
+            tun,
+            subscriber: subscriber(config),
+            neighbours: anycast.map_or_else(Vec::new, |anycast| anycast.neighbours.clone()),
+            silences: 0,
+        }
+    }
+
+    /// Queries the kernel and BIRD once. An error from BIRD does not fail the query, and is returned
+    /// separately.
+    pub fn look(&mut self, lacs: &Sample) -> (io::Result<Look>, Option<io::Error>) {
+        let routes = self.routes(lacs);
+        if routes.is_err() {
+            self.netlink = None;
+        }
+        // Query BIRD last. BIRD marks a router as down before it removes the routes, so the states are never
+        // older than the routes.
+        let (routers, silent) = self.routers();
+        (routes.map(|look| Look { routers, ..look }), silent)
+    }
+
+    /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
+    /// often after a failure. A single timeout is not reported.
+    fn routers(&mut self) -> (Option<Routers>, Option<io::Error>) {
+        let Some(speaker) = &mut self.speaker else {
+            return (None, None);
+        };
+        if self.silences > 0 && !self.silences.is_multiple_of(SILENT_LOOKS) {
+            self.silences += 1;
+            return (None, None);
+        }
+        match speaker.ask() {
+            Ok(routers) => {
+                self.silences = 0;
+                (Some(routers), None)
+            }
+            Err(error) => {
+                self.silences += 1;
+                let is_busy = error.kind() == io::ErrorKind::WouldBlock && self.silences == 1;
+                (None, Some(error).filter(|_| !is_busy))
+            }
+        }
+    }
+
+    fn routes(&mut self, lacs: &Sample) -> io::Result<Look> {
+        let netlink = match &mut self.netlink {
+            Some(netlink) => netlink,
+            None => self.netlink.insert(Netlink::open()?),
+        };
+        // A wildcard address cannot be a source. The kernel then chooses the source, as it does for sent
+        // packets.
+        let source = |own: IpAddr| Some(own).filter(|own| !own.is_unspecified());
+        let rules = self.ipsec.view().rules.clone();
+        // A LAC that requires routed IPsec is unreachable if its route would send clear text.
+        let is_usable = |lac, own| match rules.mode(Some(own), lac) {
+            Some(Mode::Routed) => self
+                .ipsec
+                .interface_to(Some(own), lac)
+                .map(|found| found.is_some()),
+            Some(Mode::Transport) | None => Ok(true),
+        };
+        let lacs = lacs
+            .iter()
+            .map(|(lac, own)| match is_usable(lac, own)? {
+                true => Ok((lac, netlink.find_route(source(own), lac)?)),
+                false => Ok((lac, None)),
+            })
+            .collect::<io::Result<Routes>>()?;
+        let core = match self.subscriber.zip(self.tun) {
+            None => Routes::new(),
+            Some((subscriber, tun)) => internet(subscriber)
+                .iter()
+                .map(|place| Ok((*place, netlink.find_forward(subscriber, tun, *place)?)))
+                .collect::<io::Result<Routes>>()?,
+        };
+        let neighbours = self
+            .neighbours
+            .iter()
+            .map(|router| Ok((*router, netlink.find_route(None, *router)?)))
+            .collect::<io::Result<Routes>>()?;
+        Ok(Look {
+            lacs,
+            core,
+            neighbours,
+            routers: None,
+        })
+    }
+}
+
+fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
+    match subscriber.is_ipv4() {
+        true => &INTERNET,
+        false => &INTERNET6,
+    }
+}
+
+/// Returns an address that a subscriber could have, from the first pool that has one.
+fn subscriber(config: &Config) -> Option<IpAddr> {
+    let of_ipv4 = config.ipv4_pools().find_map(|pool| {
+        let mut hosts = pool.prefixes.iter().flat_map(|prefix| prefix.hosts());
+        hosts.find(|host| *host != pool.gateway)
+    });
+    let of_ipv6 = || {
+        let (prefix, _) = config.prefix_units().next()?;
+        prefix.hosts().nth(1).map(IpAddr::V6)
+    };
+    of_ipv4.map(IpAddr::V4).or_else(of_ipv6)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use holdfast_config::test_config::with as config;
+
+    use super::*;
+
+    #[test]
+    fn the_kernel_is_asked_again_and_again_by_one_socket() {
+        let mut kernel = Kernel::new(&config(""), None, Arc::default());
+        let home: IpAddr = Ipv4Addr::LOCALHOST.into();
+        let mut sample = Sample::default();
+        sample.renew([(home, home)], false);
+        for _ in 0..2 {
+            let (look, silent) = kernel.look(&sample);
+            let look = look.expect("anybody may ask");
+            assert!(look.lacs[&home].is_some_and(|route| route.prefix > 0));
+            assert!(silent.is_none() && look.core.is_empty());
+            assert!(kernel.netlink.is_some(), "kept for the next look");
+        }
+    }
+
+    #[test]
+    fn a_silent_bird_takes_no_route_away() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let nobody = folder.path().join("bird.ctl");
+        let anycast = format!(
+            "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",
+            nobody.display()
+        );
+        let mut kernel = Kernel::new(&config(&anycast), None, Arc::default());
+        let (look, silent) = kernel.look(&Sample::default());
+        assert!(look.is_ok_and(|look| look.routers.is_none()));
+        assert!(silent.is_some());
+    }
+}

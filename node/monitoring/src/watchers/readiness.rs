@@ -1,0 +1,521 @@
+//! Decides whether this node can serve subscribers, and if not, why. The announcer, the operator's commands and the
+//! health probes all use this result.
+//!
+//! [`Sources::facts`] gathers the inputs; the decision itself does no I/O.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::liveness::Health;
+use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_config::Config;
+use holdfast_control::engine::Gate;
+use holdfast_io::Pulses;
+use holdfast_io::anycast::Standing;
+use holdfast_management::api::{Condition, ConditionCode, TableFailure};
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_runtime::members::fitness::Lack;
+use holdfast_runtime::table::Common;
+use tokio::time::MissedTickBehavior;
+
+use super::reachability::{Outlook, SpeakerSays};
+
+const LOG_TARGET: &str = "holdfast::watchers::serving";
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of polls before a missing route announcement is logged. BGP sessions take a few seconds to come
+/// up.
+const PATIENCE_LOOKS: u32 = 10;
+/// The number of polls between repeated warnings: ten minutes.
+const REMINDER_LOOKS: u32 = 600;
+
+/// The warning for a process that has no permission to query BIRD.
+pub const FORBIDDEN: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
+                             routers are up; add SupplementaryGroups=bird to the systemd unit, or set \
+                             [anycast] bird_socket if the socket has a different path";
+
+/// The inputs that decide whether this node can serve subscribers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    /// The node is stopping, or its session table has stopped.
+    pub ends: bool,
+    /// Set if the session table has failed, so that the node only forwards.
+    pub frozen: Option<TableFailure>,
+    /// The node was removed from the cluster.
+    pub is_removed: bool,
+    /// The node forwards nothing, because it is not yet in sync with the leader or has been out of sync for
+    /// too long.
+    pub is_isolated: bool,
+    /// The node has just started, and its fast path is not ready yet. Not set while another member is
+    /// stopping, because that member relies on this node.
+    pub is_loading: bool,
+    /// The node cannot reach a quorum.
+    pub is_lonely: bool,
+    /// The node is a witness, and no longer owns any group.
+    pub is_witness: bool,
+    /// The reachability of the LACs and the core. `None` before the first check.
+    pub ways: Option<Ways>,
+    /// The best confirmed reachability among the other nodes. `None` if there is no other node.
+    pub others: Option<Extent>,
+    /// The health of the node's threads.
+    pub health: Health,
+    /// The best confirmed reachability among the other nodes with healthy threads. `None` if there is no such
+    /// node.
+    pub healthy_others: Option<Extent>,
+    /// Why BIRD does not announce the node's routes. `None` if there is no known problem.
+    pub silence: Option<Silence>,
+    /// Why the node is unfit to own tunnels. Empty if it is fit.
+    pub unfit: Vec<Lack>,
+    /// Sessions use a filter that this node lacks but a healthy member has.
+    pub drops_sessions: bool,
+}
+
+/// Why a node's routes are not announced to the routers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// BIRD does not answer.
+    Dead(String),
+    /// This process has no permission to query BIRD, which may be working.
+    Unknown,
+    /// BIRD is not configured for the routers, or exports no routes to them.
+    Unconfigured,
+    /// BIRD has no established BGP session with any router.
+    Unheard,
+    /// The fast path is still loading the sessions. See [`Facts::is_loading`].
+    Loading,
+}
+
+/// A problem that prevents a node from giving full service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The node is out of sync with the leader, and forwards nothing.
+    Isolated,
+    /// The node cannot reach a quorum.
+    NoQuorum,
+    /// The node has no route to the LACs.
+    NoWayToLacs,
+    /// The node has no route to the core.
+    NoWayToCore,
+    /// The node's routes are not announced to the routers.
+    NotAnnounced(Silence),
+    /// The node's threads stall repeatedly.
+    Stalling,
+    /// One of the node's threads has stopped making progress.
+    Hung,
+    /// The session table has failed, and the node only forwards.
+    Frozen(TableFailure),
+    /// The node lacks something that it needs to own tunnels.
+    Unfit(Lack),
+}
+
+/// The shared state from which the [`Facts`] are read.
+#[derive(Clone, Debug)]
+pub struct Sources {
+    /// The session table and the members.
+    pub common: Common,
+    /// Whether the node is stopping.
+    pub gate: Arc<Gate>,
+    /// The latest state of the routes and of BIRD.
+    pub outlook: Arc<ArcSwap<Outlook>>,
+    /// The heartbeats of the threads.
+    pub pulses: Arc<Pulses>,
+}
+
+impl Sources {
+    /// Reads the current inputs of the readiness decision.
+    pub fn facts(&self) -> Facts {
+        Facts {
+            health: self.pulses.condition().health,
+            ..look(&self.common, &self.gate, &self.outlook.load())
+        }
+    }
+}
+
+fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
+    let config = common.config.load();
+    let node = config.node.id;
+    let members = common.members.as_ref();
+    let says = |what: &dyn Fn(&holdfast_runtime::members::Members) -> bool| {
+        members.is_some_and(|members| what(members))
+    };
+    Facts {
+        ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
+        frozen: common.table.published().frozen().cloned(),
+        is_removed: says(&|members| members.is_removed(node)),
+        is_isolated: says(&|members| members.is_isolated()),
+        is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
+            && !says(&|members| members.is_any_stopping()),
+        is_lonely: says(&|members| members.is_lonely()),
+        is_witness: says(&|members| members.is_witness(node))
+            && common.table.published().own_groups().next().is_none(),
+        ways: outlook.ways,
+        others: members.and_then(|members| members.best_of_others(node)),
+        health: Health::Well,
+        healthy_others: members.and_then(|members| members.best_stand_in()),
+        silence: silence(&config, outlook),
+        unfit: members
+            .into_iter()
+            .filter(|members| members.is_unfit(node))
+            .flat_map(|members| members.lacks(node))
+            .filter(Lack::affects_tunnels)
+            .collect(),
+        drops_sessions: says(&|members| members.fitness().is_last_resort()),
+    }
+}
+
+/// Returns why BIRD does not announce this node's routes. If the configuration lists routers, only those are
+/// considered.
+fn silence(config: &Config, outlook: &Outlook) -> Option<Silence> {
+    let neighbours = config.anycast.as_ref().map(|anycast| &anycast.neighbours)?;
+    let routers = match outlook.speaker.as_ref()? {
+        SpeakerSays::Nothing(error) => return Some(Silence::Dead(error.clone())),
+        SpeakerSays::Forbidden => return Some(Silence::Unknown),
+        SpeakerSays::Routers(routers) => routers,
+    };
+    let ours = || {
+        let ours = routers
+            .iter()
+            .filter(|(router, _)| neighbours.is_empty() || neighbours.contains(router));
+        ours.map(|(_, router)| router)
+    };
+    match () {
+        () if ours().next().is_none() => Some(Silence::Unconfigured),
+        () if !ours().any(|router| router.is_up) => Some(Silence::Unheard),
+        () if ours().all(|router| router.announced == 0) => Some(Silence::Unconfigured),
+        () => None,
+    }
+}
+
+impl Facts {
+    /// Decides whether the node's routes are announced normally, announced as a last resort, or withdrawn.
+    pub fn standing(&self) -> Standing {
+        let Some(ways) = self.ways else {
+            return Standing::Withdrawn;
+        };
+        match () {
+            // Packets that arrive here would be dropped, or forwarded according to a stale table.
+            () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
+            // The slow path could not carry the node's share of the traffic.
+            () if self.awaits_fast_path() => Standing::Withdrawn,
+            () if self.frozen.is_some() => Standing::LastResort,
+            // A witness does not check its reachability.
+            () if self.is_lonely || self.is_witness => Standing::LastResort,
+            () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
+            () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
+            () if self.drops_sessions => Standing::LastResort,
+            // With a hung thread, the node's table or its knowledge of the others may be out of date.
+            () if self.health == Health::Hung => Standing::LastResort,
+            () if self.health == Health::Stalling && self.healthy_others >= Some(ways.now()) => {
+                Standing::LastResort
+            }
+            () => Standing::Ready,
+        }
+    }
+
+    fn awaits_fast_path(&self) -> bool {
+        self.is_loading && self.healthy_others.is_some()
+    }
+
+    /// Returns the node's problems, the worst first. Returns none for a stopping or removed node, because
+    /// other code reports those states.
+    pub fn hindrances(&self) -> Vec<Hindrance> {
+        if self.ends || self.is_removed {
+            return Vec::new();
+        }
+        let ways = self.ways.unwrap_or_default();
+        let all = [
+            self.frozen.clone().map(Hindrance::Frozen),
+            self.is_isolated.then_some(Hindrance::Isolated),
+            (self.health == Health::Hung).then_some(Hindrance::Hung),
+            self.is_lonely.then_some(Hindrance::NoQuorum),
+            (self.health == Health::Stalling).then_some(Hindrance::Stalling),
+            (!ways.lacs.is_sure()).then_some(Hindrance::NoWayToLacs),
+            (!ways.core.is_sure()).then_some(Hindrance::NoWayToCore),
+            self.awaits_fast_path()
+                .then_some(Silence::Loading)
+                .or(self.silence.clone())
+                .map(Hindrance::NotAnnounced),
+        ];
+        let unfit = self.unfit.iter().cloned().map(Hindrance::Unfit);
+        all.into_iter().flatten().chain(unfit).collect()
+    }
+}
+
+impl Hindrance {
+    /// Whether the code that detects this problem already logs it.
+    fn is_said_at_once(&self) -> bool {
+        !matches!(self, Self::NotAnnounced(_))
+    }
+
+    /// Returns [`Self::text`] together with its condition code.
+    pub fn condition(&self) -> Condition {
+        let code = match self {
+            Self::Isolated => ConditionCode::Isolated,
+            Self::NoQuorum => ConditionCode::NoQuorum,
+            Self::NoWayToLacs => ConditionCode::NoRouteToLacs,
+            Self::NoWayToCore => ConditionCode::NoRouteToCore,
+            Self::NotAnnounced(_) => ConditionCode::NotAnnounced,
+            Self::Stalling => ConditionCode::Stalling,
+            Self::Hung => ConditionCode::Hung,
+            Self::Frozen(_) => ConditionCode::TableFailed,
+            Self::Unfit(lack) => lack.code(),
+        };
+        code.with(self.text())
+    }
+
+    /// Describes the problem, its effect and the remedy.
+    pub fn text(&self) -> String {
+        match self {
+            Self::Isolated => "this node is isolated (not in sync with the leader), so it forwards no \
+                               traffic and announces no routes; it resumes automatically when it reaches a \
+                               quorum. Check that TCP and UDP pass between the members on the [cluster] \
+                               listen port"
+                .into(),
+            Self::NoQuorum => "this node cannot reach a quorum of the cluster; the other members may still \
+                               have one, so check their status too. On this node, established sessions \
+                               continue but new calls fail. Check that TCP and UDP pass between the members \
+                               on the [cluster] listen port"
+                .into(),
+            Self::NoWayToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
+                                  nodes that have one; check its routes (ip route get LAC from ADDRESS) and \
+                                  its BGP sessions (birdc show protocols)"
+                .into(),
+            Self::NoWayToCore => {
+                "this node has no route to the core, so subscriber packets that arrive here are dropped; \
+                 check its routes (ip route), its BGP sessions (birdc show protocols), that \
+                 net.ipv4.ip_forward is 1 and that its interface is up"
+                    .into()
+            }
+            Self::NotAnnounced(silence) => silence.text(),
+            Self::Frozen(failure) => super::frozen::text(failure),
+            Self::Unfit(lack) => lack.text("this node"),
+            Self::Stalling => {
+                "the threads of this node stall repeatedly, which delays packets and calls; in \
+                               a cluster, a healthy node takes over its tunnels until it recovers. Check the \
+                               host for CPU throttling, CPU steal time, swapping and a slow disk"
+                    .into()
+            }
+            Self::Hung => "a thread of this node has stopped making progress, so the node is the route of \
+                           last resort, and other nodes take over its tunnels if they can. Check whether \
+                           the disk of the data directory is stalled"
+                .into(),
+        }
+    }
+}
+
+impl Silence {
+    fn text(&self) -> String {
+        match self {
+            Self::Dead(error) => format!(
+                "BIRD does not answer ({error}), so the routers have no route to this node; start BIRD, or \
+                 give this process access to BIRD's control socket ([anycast] bird_socket)"
+            ),
+            Self::Loading => {
+                "this node is loading its sessions into the fast path, and announces its routes \
+                              when that is done"
+                    .into()
+            }
+            Self::Unknown => FORBIDDEN.into(),
+            Self::Unconfigured => "BIRD is running but announces no routes for this node; add the output of \
+                                   \"holdfast anycast bird-config\" to BIRD's configuration"
+                .into(),
+            Self::Unheard => "BIRD has no BGP session with any router in [anycast] neighbours, so the \
+                              routers have no route to this node; check \"birdc show protocols all\""
+                .into(),
+        }
+    }
+}
+
+/// Logs this node's problems, and repeats the warnings while they last. Spawn it as a task.
+pub async fn keep(sources: Sources) {
+    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut reporter = Reporter::default();
+    loop {
+        ticks.tick().await;
+        let hindrances = sources.facts().hindrances();
+        for hindrance in reporter.handle_look(hindrances) {
+            tracing::warn!(target: LOG_TARGET, "{}", hindrance.text());
+        }
+    }
+}
+
+/// Decides when each problem is logged.
+#[derive(Debug, Default)]
+struct Reporter {
+    /// The current problems, each with the number of polls for which it has lasted.
+    lasting: Vec<(Hindrance, u32)>,
+}
+
+impl Reporter {
+    /// Records the problems of one poll, and returns those that must be logged now.
+    fn handle_look(&mut self, hindrances: Vec<Hindrance>) -> Vec<Hindrance> {
+        let before = std::mem::take(&mut self.lasting);
+        let lasted = |one: &Hindrance| {
+            let known = before.iter().find(|(other, _)| other == one);
+            known.map_or(1, |(_, looks)| looks + 1)
+        };
+        self.lasting = hindrances
+            .into_iter()
+            .map(|one| (lasted(&one), one))
+            .map(|(looks, one)| (one, looks))
+            .collect();
+        let is_due = |(one, looks): &&(Hindrance, u32)| {
+            looks.is_multiple_of(REMINDER_LOOKS) || (*looks == PATIENCE_LOOKS && !one.is_said_at_once())
+        };
+        let due = self.lasting.iter().filter(is_due);
+        due.map(|(one, _)| one.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use holdfast_cluster::ways::Way;
+    use holdfast_config::test_config;
+    use holdfast_io::anycast::bird_client::{Router, Routers};
+
+    use super::*;
+
+    fn well() -> Facts {
+        Facts {
+            ways: Some(Ways {
+                lacs: Way::There,
+                core: Way::There,
+            }),
+            others: Some(Extent::Whole),
+            ..Facts::default()
+        }
+    }
+
+    #[test]
+    fn who_ends_or_forwards_nothing_is_withdrawn() {
+        assert_eq!(well().standing(), Standing::Ready);
+        let loading = |healthy_others| {
+            Facts {
+                is_loading: true,
+                healthy_others,
+                ..well()
+            }
+            .standing()
+        };
+        assert_eq!(
+            [Some(Extent::Whole), None].map(loading),
+            [Standing::Withdrawn, Standing::Ready]
+        );
+        assert_eq!(well().hindrances(), []);
+        let cases = [
+            Facts { ends: true, ..well() },
+            Facts {
+                is_removed: true,
+                ..well()
+            },
+            Facts {
+                is_isolated: true,
+                is_lonely: true,
+                ..well()
+            },
+            Facts { ways: None, ..well() },
+        ];
+        for facts in cases {
+            assert_eq!(facts.standing(), Standing::Withdrawn, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn who_can_do_less_than_others_is_the_last_resort() {
+        let lonely = Facts {
+            is_lonely: true,
+            ..well()
+        };
+        assert_eq!(lonely.standing(), Standing::LastResort);
+        let of = |lacs, core, others| Facts {
+            ways: Some(Ways { lacs, core }),
+            others,
+            ..Facts::default()
+        };
+        let (whole, part) = (Some(Extent::Whole), Some(Extent::Part));
+        let cases = [
+            (of(Way::Lost, Way::There, whole), Standing::LastResort),
+            (of(Way::There, Way::InDoubt, whole), Standing::LastResort),
+            (of(Way::Lost, Way::Lost, part), Standing::LastResort),
+            // This node's route to the core has just returned, and no other node has confirmed routes to both
+            // sides.
+            (of(Way::There, Way::Returning, part), Standing::Ready),
+            // All nodes have lost the core router.
+            (of(Way::There, Way::Lost, part), Standing::Ready),
+            (of(Way::Lost, Way::Lost, None), Standing::Ready),
+        ];
+        for (facts, expected) in cases {
+            assert_eq!(facts.standing(), expected, "{facts:?}");
+        }
+        let half = of(Way::There, Way::Returning, whole);
+        assert_eq!(half.hindrances(), [Hindrance::NoWayToCore]);
+    }
+
+    #[test]
+    fn a_sick_node_is_the_last_resort_and_never_withdrawn() {
+        let standing = |health, healthy_others| {
+            let facts = Facts {
+                health,
+                healthy_others,
+                ..well()
+            };
+            facts.standing()
+        };
+        assert_eq!(standing(Health::Unsteady, Some(Extent::Whole)), Standing::Ready);
+        assert_eq!(
+            standing(Health::Stalling, Some(Extent::Whole)),
+            Standing::LastResort
+        );
+        assert_eq!(standing(Health::Stalling, Some(Extent::Part)), Standing::Ready);
+        assert_eq!(standing(Health::Stalling, None), Standing::Ready);
+        assert_eq!(standing(Health::Hung, None), Standing::LastResort);
+    }
+
+    #[test]
+    fn bird_may_be_dead_unconfigured_or_unheard() {
+        let config =
+            test_config::with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n");
+        let says = |speaker| {
+            let outlook = Outlook {
+                speaker,
+                ..Outlook::default()
+            };
+            silence(&config, &outlook)
+        };
+        let routers = |address: &str, is_up, announced| {
+            let router = (address.parse().expect("an address"), Router { is_up, announced });
+            Some(SpeakerSays::Routers(Routers::from([router])))
+        };
+        assert_eq!(says(None), None);
+        let dead = Some(SpeakerSays::Nothing("refused".into()));
+        assert_eq!(says(dead), Some(Silence::Dead("refused".into())));
+        assert_eq!(says(routers("10.1.1.1", true, 4)), None);
+        assert_eq!(says(routers("10.1.1.1", true, 0)), Some(Silence::Unconfigured));
+        assert_eq!(says(routers("10.9.9.9", true, 4)), Some(Silence::Unconfigured));
+        assert_eq!(says(routers("10.1.1.1", false, 0)), Some(Silence::Unheard));
+    }
+
+    #[test]
+    fn what_lasts_is_said_and_said_again() {
+        let mut reporter = Reporter::default();
+        let silent = Hindrance::NotAnnounced(Silence::Unheard);
+        let both = || vec![Hindrance::NoWayToCore, silent.clone()];
+        let said: Vec<(u32, usize)> = (1..=2 * REMINDER_LOOKS)
+            .map(|look| (look, reporter.handle_look(both()).len()))
+            .filter(|(_, count)| *count > 0)
+            .collect();
+        assert_eq!(
+            said,
+            [(PATIENCE_LOOKS, 1), (REMINDER_LOOKS, 2), (2 * REMINDER_LOOKS, 2)]
+        );
+        assert!(reporter.handle_look(Vec::new()).is_empty());
+        for _ in 1..PATIENCE_LOOKS {
+            assert!(reporter.handle_look(both()).is_empty(), "it begins anew");
+        }
+        assert_eq!(reporter.handle_look(both()), [silent]);
+    }
+}

@@ -1,0 +1,113 @@
+//! Warns about configuration sections that need a newer table version. A member that runs an older release does not
+//! support them, and would drop their settings whenever it writes a session's row.
+//!
+//! The table version shows this, because it rises only when every member supports the next version. The sections cause
+//! a warning and not an error, because a session keeps its settings while a newer release owns it.
+
+use std::time::Duration;
+
+use holdfast_cluster::limits::{IPSEC_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
+use holdfast_config::Config;
+use holdfast_runtime::table::Common;
+
+const LOG_TARGET: &str = "holdfast::watchers::too_early";
+
+/// If all members start together, they agree on the table version within this time.
+const AGREEMENT: Duration = Duration::from_secs(30);
+
+/// Checks the configuration once, shortly after startup. Spawn it as a task.
+pub async fn look(common: Common) {
+    tokio::time::sleep(AGREEMENT).await;
+    warn(&common, &common.config.load());
+}
+
+/// Logs a warning if `config` has sections that the cluster's table version does not support.
+pub fn warn(common: &Common, config: &Config) {
+    let version = common.table.published().version();
+    let (sections, until) = early(config, version);
+    if common.members.is_some() && !sections.is_empty() {
+        tracing::warn!(
+            target: LOG_TARGET,
+            version,
+            sections = sections.join(", "),
+            "some members run a version that does not support these configuration sections: such a member \
+             discards their settings whenever it updates a session, and tunnel switching and site-to-site \
+             tunnels stay disabled; remove the sections until `holdfast cluster status` shows version \
+             {until}"
+        );
+    }
+}
+
+/// The first table version whose releases can have aggregates, and rate limits derived from the line speed.
+const LINE_RATES_FROM: u32 = 10;
+
+/// Returns the configured sections that table version `version` does not support, and the version that
+/// supports them all.
+fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
+    let ipv6 =
+        |pool: &holdfast_config::PoolConfig| !pool.ipv6.link.is_empty() || !pool.ipv6.delegated.is_empty();
+    let sections = [
+        ("[[radius]]", ORDERS_FROM, !config.radius.is_empty()),
+        ("[[policy]]", ORDERS_FROM, !config.policies.is_empty()),
+        ("[[filter]]", ORDERS_FROM, !config.filters.is_empty()),
+        ("IPv6 in [[pool]]", ORDERS_FROM, config.pools.iter().any(ipv6)),
+        ("[[forward]]", ONWARD_FROM, !config.forwards.is_empty()),
+        (
+            "ipsec",
+            IPSEC_FROM,
+            config.uses_routed_ipsec() || config.uses_transport_ipsec(),
+        ),
+        (
+            "[[pseudowire]]",
+            holdfast_cluster::limits::L2TPV3_FROM,
+            !config.pseudowires.is_empty(),
+        ),
+        ("[[aggregate]]", LINE_RATES_FROM, !config.aggregates.is_empty()),
+        (
+            "line_percent_up or line_percent_down in [[policy]]",
+            LINE_RATES_FROM,
+            config.policies.iter().any(|policy| policy.follows_line()),
+        ),
+        ("[[site]]", SITES_FROM, !config.sites.is_empty()),
+        (
+            "call_number in [[site]]",
+            OUTGOING_CALLS_FROM,
+            config.sites.iter().any(|site| site.call_number.is_some()),
+        ),
+    ];
+    let early = sections
+        .into_iter()
+        .filter(|(_, from, is_there)| *is_there && version < *from);
+    early.fold((Vec::new(), 0), |(mut names, until), (name, from, _)| {
+        names.push(name);
+        (names, until.max(from))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn of(pool: &str, more: &str, version: u32) -> (Vec<&'static str>, u32) {
+        let text = format!(
+            "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n{pool}\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n{more}"
+        );
+        let config = Config::parse(Path::new("h.toml"), &text, []).expect("a good configuration");
+        early(&config, version)
+    }
+
+    #[test]
+    fn sections_that_an_older_program_does_not_know() {
+        assert_eq!(of("", "", 1), (Vec::new(), 0));
+        let ipv6 = "link_prefixes = [\"2001:db8::/48\"]";
+        let filter = "[[filter]]\nname = \"f\"\nrules = [\"deny in tcp from any to any 25\"]\n";
+        let forward = "[[forward]]\nname = \"n\"\nlacs = [\"any\"]\nendpoints = [\"192.0.2.1\"]\n";
+        assert_eq!(of(ipv6, filter, 4), (vec!["[[filter]]", "IPv6 in [[pool]]"], 5));
+        let all = [filter, forward].concat();
+        assert_eq!(of("", &all, 4), (vec!["[[filter]]", "[[forward]]"], 8));
+        assert_eq!(of("", &all, 7), (vec!["[[forward]]"], 8));
+        assert_eq!(of("", &all, 8).0, [""; 0]);
+    }
+}

@@ -1,0 +1,507 @@
+//! Handles the requests that arrive on the control socket.
+
+mod listing;
+mod status;
+
+use std::net::IpAddr;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::{NodeId, Table};
+use holdfast_protocol::TunnelId;
+use tokio::sync::mpsc;
+
+pub(super) use self::listing::{listed, page_of, tunnel_state};
+use self::listing::{rows_after, tunnel_info};
+use self::status::{Census, counts};
+pub(super) use self::status::{note_current, pools, radius_status};
+use holdfast_aaa::Filters;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::{Pulses, clock};
+use holdfast_management::api::{
+    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport, LacInfo,
+    Page, ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, Subject, Target, TraceLine,
+    TunStatus, TunnelInfo, WhyReport,
+};
+use holdfast_monitoring::history::History;
+use holdfast_monitoring::quality::Quality;
+use holdfast_monitoring::watchers::disk_space::DiskSpace;
+use holdfast_monitoring::watchers::reachability::Outlook;
+use holdfast_monitoring::watchers::readiness::{Hindrance, Sources};
+use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::keeper::Deposit;
+use holdfast_runtime::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast_telemetry::logging::LogControl;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::names;
+
+use super::cluster::{commands, frozen};
+use super::commands::{disconnect, reload};
+use super::queries::search::There;
+use super::queries::{conditions, counters, fast_path, ipsec, quality, session_info, sites, trace, why};
+use super::{ConfigSource, Stop};
+
+const LOG_TARGET: &str = "holdfast::operator::backend";
+
+/// See [`Process::is_supervised`].
+pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
+     service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
+     have a supervisor";
+
+/// The state of this process that only operator requests read or change.
+#[derive(Debug)]
+pub struct Process {
+    /// When the process became ready, by the monotonic clock.
+    pub started: Duration,
+    /// Whether user data is forwarded.
+    pub has_tun: bool,
+    /// A description of the TUN device's state.
+    pub tun_text: String,
+    /// Whether the sockets for L2TPv3 over IP are open.
+    pub over_ip: super::OverIp,
+    /// The packet filters in use, with their counters.
+    pub filters: ArcSwap<Filters>,
+    /// Traffic counters as last written.
+    pub checkpoint: Arc<Checkpoint>,
+    /// The descriptors deposited with the keeper, or `None` if the keeper is not used.
+    pub deposit: Option<Arc<Deposit>>,
+    /// The history of ended calls.
+    pub history: History,
+    /// The countdown to the finalization of an upgrade.
+    pub finalization: super::cluster::finalization::Finalization,
+    /// Exchanges shared networks with the other members until the upgrade is finalized.
+    pub netmasks: super::commands::netmasks::Exchange,
+    /// The loss, latency and throughput of lines.
+    pub quality: Arc<Quality>,
+    /// Shows whether the critical threads are making progress.
+    pub pulses: Arc<Pulses>,
+    /// The free space on the Raft log's volume.
+    pub space: Arc<DiskSpace>,
+    /// The result of the last reachability check for the LACs and the core.
+    pub outlook: Arc<ArcSwap<Outlook>>,
+    /// Whether a supervisor restarts this process when it exits.
+    pub is_supervised: bool,
+    /// Since when each problem has existed.
+    pub onsets: conditions::Onsets,
+    /// Whether faults may be injected.
+    pub fault_injection: bool,
+}
+
+impl Process {
+    /// Returns the problems that prevent this node from serving normally.
+    pub fn hindrances(&self, shared: &Shared) -> Vec<Hindrance> {
+        self.sources(shared).facts().hindrances()
+    }
+
+    /// Returns the inputs for deciding whether this node can serve.
+    pub fn sources(&self, shared: &Shared) -> Sources {
+        Sources {
+            common: shared.common.clone(),
+            gate: shared.engine.gate.clone(),
+            outlook: self.outlook.clone(),
+            pulses: self.pulses.clone(),
+        }
+    }
+
+    /// Returns a warning if no supervisor would restart this process.
+    pub fn unsupervised(&self) -> Option<String> {
+        (!self.is_supervised).then(|| UNSUPERVISED.into())
+    }
+}
+
+/// How fresh the traffic counters in the reports on sessions are.
+#[derive(Clone, Copy, Debug)]
+enum Counters {
+    /// The counters are checkpointed for each request, unless there are too many sessions for that.
+    Exact,
+    /// The counters may be as old as the last regular checkpoint.
+    Recent,
+}
+
+/// Implements the management requests for this node.
+#[derive(Clone)]
+pub struct NodeBackend {
+    pub(super) shared: Arc<Shared>,
+    pub(super) process: Arc<Process>,
+    counters: Counters,
+    stop: mpsc::Sender<Stop>,
+    source: ConfigSource,
+    log: LogControl,
+}
+
+impl std::fmt::Debug for NodeBackend {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeBackend")
+            .field("process", &self.process)
+            .finish_non_exhaustive()
+    }
+}
+
+impl NodeBackend {
+    pub fn new(
+        shared: Arc<Shared>,
+        process: Arc<Process>,
+        stop: mpsc::Sender<Stop>,
+        source: ConfigSource,
+        log: LogControl,
+    ) -> Self {
+        Self {
+            shared,
+            process,
+            stop,
+            source,
+            log,
+            counters: Counters::Exact,
+        }
+    }
+
+    /// Returns a backend with less fresh traffic counters, for clients that may send many requests per
+    /// second.
+    pub fn for_frequent_requests(&self) -> Self {
+        Self {
+            counters: Counters::Recent,
+            ..self.clone()
+        }
+    }
+
+    /// Reloads the configuration, and applies the settings that can change at run time.
+    ///
+    /// # Errors
+    /// The file is invalid. Nothing has changed in that case.
+    pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
+        frozen::refuse(&self.shared)?;
+        let read = self.source.read.clone();
+        let read = tokio::task::spawn_blocking(move || read()).await;
+        let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
+        let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
+        match read.and_then(apply) {
+            Ok(report) => Ok(report),
+            Err(mistakes) => {
+                self.shared.metrics.count(Counter::ReloadsFailed);
+                tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {mistakes}");
+                Err(ApiError::new(ErrorCode::Configuration, mistakes))
+            }
+        }
+    }
+
+    /// Reloads the configuration at an operator's request, which also permits a link reset for the fast path.
+    ///
+    /// # Errors
+    /// See [`Self::reload_now`].
+    pub async fn reload_on_request(&self) -> Result<ReloadReport, ApiError> {
+        let report = self.reload_now().await?;
+        if let Some(fast) = self.shared.dataplane.fast() {
+            fast.request_retry();
+        }
+        Ok(report)
+    }
+
+    async fn ask<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Table) -> R + Send + 'static,
+    ) -> Result<R, ApiError> {
+        let answer = frozen::unless_hung(&self.process, self.shared.table.ask_soon(read))
+            .await
+            .flatten();
+        frozen::refuse(&self.shared)?;
+        answer.ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::Unavailable,
+                "the session table is not responding; try again",
+            )
+        })
+    }
+
+    /// Returns the table's time and its elapsed time, in milliseconds. Falls back to the last published times
+    /// if the table does not respond.
+    async fn table_time(&self) -> (u64, u64) {
+        let published = self.shared.table.published();
+        let asked = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await;
+        asked.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
+    }
+
+    /// Brings the sessions' traffic counters up to date.
+    pub(super) async fn update_counters(&self) {
+        let update = async {
+            match self.counters {
+                Counters::Exact => self.process.checkpoint.update().await,
+                Counters::Recent => self.process.checkpoint.refresh().await,
+            }
+        };
+        frozen::unless_hung(&self.process, update).await;
+    }
+
+    /// Builds one page of the session list. `now` is the table's time and its elapsed time, in milliseconds.
+    pub(super) fn page(&self, rows: &[There], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
+        let tell =
+            |(ids, row): &There| session_info::tell(&self.shared, &self.process.checkpoint, *ids, row, now);
+        let last = rows.last().filter(|_| rows.len() == limit);
+        Page {
+            items: rows.iter().map(tell).collect(),
+            after: last.map(|((tunnel, session), _)| Target::Session(*tunnel, *session)),
+        }
+    }
+}
+
+impl Backend for NodeBackend {
+    async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
+        // Wait for the table's thread, so that the report includes the effect of the operator's last command.
+        self.table_time().await;
+        let (shared, node) = (&self.shared, self.shared.clone());
+        let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;
+        note_current(shared);
+        let (pools, outside_pools, prefix_pools) = pools(shared);
+        let (warnings, conditions) = conditions::of_node(shared, &self.process);
+        let config = shared.config.load();
+        let radius_attributes = shared.engine.subscribers.attribute_counts().report();
+        Ok(StatusReport {
+            version: env!("CARGO_PKG_VERSION").into(),
+            node: config.node.name.clone(),
+            node_id: config.node.id,
+            pid: std::process::id(),
+            uptime_seconds: clock::since_boot().saturating_sub(self.process.started).as_secs(),
+            data_dir: config.node.data_dir.display().to_string(),
+            listen: shared
+                .dataplane
+                .addresses()
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
+            table: shared.table.published().status(),
+            finalization: self.process.finalization.pending(shared),
+            shared_networks: super::commands::netmasks::withheld(shared)
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through::remaining(shared)
+                .map(|time| time.as_secs()),
+            ipsec: ipsec::status(shared),
+            fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
+            tun: TunStatus {
+                name: config.tun.name.clone(),
+                up: self.process.has_tun,
+                text: self.process.tun_text.clone(),
+            },
+            tunnels: counts(census.tunnels),
+            sessions: counts(census.sessions),
+            pools,
+            outside_pools,
+            radius: shared.radius.servers().into_iter().map(radius_status).collect(),
+            radius_attributes,
+            prefix_pools,
+            aggregates: shared.directory.aggregates().status(|_| true),
+            limits: shared.metrics.limits(),
+            counters: if with_counters {
+                let mut rows = counters::rows(shared, &self.process.filters.load());
+                rows.extend(shared.engine.subscribers.unknown_names().counters());
+                rows.extend(shared.engine.subscribers.attribute_counts().counters());
+                rows
+            } else {
+                Vec::new()
+            },
+            warnings,
+            conditions,
+        })
+    }
+
+    async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
+        let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
+        let of_table = self.ask(move |table| {
+            let rest = table
+                .tunnels()
+                .filter(|(id, _)| after.is_none_or(|after| Target::Tunnel(*id) > after));
+            rest.take(limit)
+                .map(|(id, entry)| {
+                    let owner = table.ownership(id.group()).owner;
+                    TunnelInfo {
+                        owner,
+                        ipsec: ipsec::of_tunnel(&shared, id),
+                        ..tunnel_info(id, entry.row(), entry.session_count(), shards, table.now_ms())
+                    }
+                })
+                .collect()
+        });
+        let items = of_table
+            .await
+            .unwrap_or_else(|_| frozen::tunnel_infos(&self.shared, after, limit));
+        let last = items.last().filter(|_| items.len() == limit);
+        let after = last
+            .and_then(|info| TunnelId::new(info.tunnel_id))
+            .map(Target::Tunnel);
+        Ok(Page { items, after })
+    }
+
+    async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
+        let (_, elapsed_ms) = self.table_time().await;
+        Ok(sites::tell(&self.shared, elapsed_ms))
+    }
+
+    async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
+        let (_, elapsed_ms) = self.table_time().await;
+        Ok(super::queries::pseudowires::all(
+            &self.shared,
+            &self.process.checkpoint,
+            elapsed_ms,
+        ))
+    }
+
+    async fn sessions(
+        &self,
+        user: Option<&str>,
+        after: Option<Target>,
+        limit: usize,
+    ) -> Result<Page<SessionInfo>, ApiError> {
+        if after.is_none() {
+            self.update_counters().await;
+        }
+        let (shared, user) = (self.shared.clone(), user.map(names::bytes));
+        let of_table = match user {
+            None => self.ask(move |table| rows_after(table, after, limit)).await.ok(),
+            Some(_) => None,
+        };
+        let rows = match of_table {
+            Some(rows) => rows,
+            None => {
+                self.table_time().await;
+                why::blocking(move || Ok(page_of(listed(&shared, user.as_deref()), after, limit))).await?
+            }
+        };
+        let now = self.table_time().await;
+        Ok(self.page(&rows, limit, now))
+    }
+
+    async fn find(&self, who: &str) -> Result<Vec<SessionInfo>, ApiError> {
+        self.update_counters().await;
+        why::find(&self.shared, &self.process, who).await
+    }
+
+    async fn why(&self, who: &str, all: bool) -> Result<WhyReport, ApiError> {
+        self.update_counters().await;
+        match all {
+            true => why::export(&self.shared, &self.process, who).await,
+            false => why::tell(&self.shared, &self.process, who, why::meant(who)?).await,
+        }
+    }
+
+    async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
+        why::holder(&self.shared, &self.process, address, at_unix_s).await
+    }
+
+    async fn series(&self, of: Subject, seconds: u64) -> Result<SeriesReport, ApiError> {
+        quality::series(&self.shared, &self.process.quality, of, seconds).await
+    }
+
+    async fn lacs(&self) -> Result<Vec<LacInfo>, ApiError> {
+        Ok(quality::lacs(&self.shared, &self.process.quality).await)
+    }
+
+    async fn trace(
+        &self,
+        who: &str,
+        time: Duration,
+        with_packets: bool,
+    ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
+        trace::begin(&self.shared, who, time, with_packets)
+    }
+
+    async fn forget(&self, user: &str) -> Result<Reply, ApiError> {
+        why::forget(&self.shared, user).await
+    }
+
+    async fn disconnect(&self, id: Target) -> Result<u64, ApiError> {
+        let shared = &self.shared;
+        frozen::refuse(shared)?;
+        let missing = || {
+            ApiError::new(
+                ErrorCode::NotFound,
+                format!("{id} does not exist; see \"holdfast sessions\""),
+            )
+        };
+        let sessions = match id {
+            Target::Session(tunnel, session) => {
+                shared.directory.session(tunnel, session).ok_or_else(missing)?;
+                1
+            }
+            Target::Tunnel(tunnel) => {
+                let sessions = self
+                    .ask(move |table| table.tunnel(tunnel).map(|entry| entry.session_count()))
+                    .await?;
+                sessions.ok_or_else(missing)? as u64
+            }
+        };
+        disconnect::carry_out(shared, id).await?;
+        Ok(sessions)
+    }
+
+    async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
+        if disconnect {
+            frozen::refuse(&self.shared)?;
+        }
+        // A cluster member that keeps its sessions hands over its groups, and accepts new calls until then.
+        if disconnect || self.shared.members.is_none() {
+            self.shared.engine.gate.closing.store(true, Relaxed);
+        }
+        let why = if disconnect { Stop::Disconnect } else { Stop::Keep };
+        let told = self.stop.send(why).await;
+        told.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
+        Ok(self.shared.directory.sessions() as u64)
+    }
+
+    async fn reload(&self) -> Result<ReloadReport, ApiError> {
+        self.reload_on_request().await
+    }
+
+    async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
+        commands::carry_out(&self.shared, &self.process, order).await
+    }
+
+    async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {
+        super::commands::netmasks::clear(self, network.trunc()).await
+    }
+
+    async fn finalize(&self) -> Result<holdfast_management::api::Finalized, ApiError> {
+        self.process.finalization.finalize(&self.shared).await
+    }
+
+    async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {
+        commands::revoke(&self.shared, &self.process, certificate, node).await
+    }
+
+    async fn inject(&self, fault: Fault) -> Result<(), ApiError> {
+        let shared = &self.shared;
+        if !self.process.fault_injection {
+            return Err(ApiError::new(
+                ErrorCode::NotAllowed,
+                "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set",
+            ));
+        }
+        let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
+        match fault {
+            Fault::ForgetAddress(address) => shared
+                .engine
+                .subscribers
+                .pools
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .forget(address),
+            Fault::ShardPanic(index) => {
+                let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
+                shard.send(ShardInput::InjectPanic);
+            }
+            Fault::ActorPanic(Target::Tunnel(tunnel)) => {
+                shared.directory.tunnel(tunnel).ok_or_else(missing)?;
+                let order = TunnelOrder::InjectPanic;
+                shared.engine.order_tunnel(tunnel, order);
+            }
+            Fault::ActorPanic(Target::Session(tunnel, session)) => {
+                shared.directory.session(tunnel, session).ok_or_else(missing)?;
+                let order = SessionOrder::InjectPanic;
+                shared.engine.order_session((tunnel, session), order);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! Collects the parts of the status report: pools, limits, RADIUS servers, and counts by state and shard.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+
+use holdfast_aaa::radius::client::ServerState;
+use holdfast_cluster::records::TunnelState;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::{PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount};
+use holdfast_protocol::TunnelId;
+use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_telemetry::metrics::Limit;
+
+use super::{NodeBackend, tunnel_state};
+
+impl NodeBackend {
+    pub(super) fn shards(&self, tunnels: &[TunnelId], sessions: &[(TunnelId, u64)]) -> Vec<ShardStatus> {
+        let count = self.shared.engine.shards.len();
+        let totals = self.shared.dataplane.totals();
+        totals
+            .iter()
+            .enumerate()
+            .map(|(index, totals)| ShardStatus {
+                index: index as u32,
+                tunnels: tunnels.iter().filter(|id| id.shard(count) == index).count() as u64,
+                sessions: sessions
+                    .iter()
+                    .filter(|(id, _)| id.shard(count) == index)
+                    .map(|(_, sessions)| sessions)
+                    .sum(),
+                rx_packets: totals.received,
+                tx_packets: totals.sent,
+                drops: totals.drops.iter().sum(),
+            })
+            .collect()
+    }
+}
+
+/// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
+pub(crate) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
+    let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
+    let (pools, outside) = {
+        let pools = subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        (pools.status(now), pools.outside())
+    };
+    let prefixes = subscribers
+        .prefixes
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    (pools, outside, prefixes.status(now))
+}
+
+/// Updates the current usage of each limit in the metrics.
+pub(crate) fn note_current(shared: &Shared) {
+    shared.engine.publish_limits();
+    let (metrics, directory) = (&shared.metrics, &shared.directory);
+    let (half_open, waiting) = {
+        let admission = shared.engine.gate.admission.lock();
+        let admission = admission.unwrap_or_else(PoisonError::into_inner);
+        (admission.half_open(), admission.waiting())
+    };
+    let used = [
+        (Limit::Sessions, directory.sessions()),
+        (Limit::TableEntries, directory.entries()),
+        (Limit::Tunnels, directory.tunnels()),
+        (
+            Limit::TunnelIds,
+            directory.ids().used(shared.table.published().table_ms()),
+        ),
+        (Limit::OutsideNetworks, directory.outside()),
+        (
+            Limit::SharedNetworks,
+            crate::commands::netmasks::withheld(shared).len(),
+        ),
+        (Limit::HalfOpen, half_open as usize),
+        (Limit::SccrqWaiting, waiting),
+        (Limit::TableWaiting, shared.table.waiting()),
+    ];
+    for (limit, current) in used {
+        metrics.set_current(limit, current as u64);
+    }
+    if let Some(fast) = shared.dataplane.fast() {
+        metrics.set_limit(Limit::FastPathSessions, fast.capacity().sessions() as u64);
+        metrics.set_current(Limit::FastPathSessions, fast.sessions() as u64);
+        metrics.set_hits(Limit::FastPathSessions, fast.overflows());
+    }
+}
+
+/// The numbers of tunnels and sessions in each state.
+pub(super) struct Census {
+    pub(super) tunnels: BTreeMap<&'static str, u64>,
+    pub(super) sessions: BTreeMap<&'static str, u64>,
+    pub(super) tunnel_ids: Vec<TunnelId>,
+    pub(super) session_tunnels: Vec<(TunnelId, u64)>,
+}
+
+impl Census {
+    pub(super) fn of(directory: &Directory) -> Self {
+        let mut census = Self {
+            tunnels: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            tunnel_ids: Vec::new(),
+            session_tunnels: Vec::new(),
+        };
+        directory.for_each_tunnel(|id, facts| {
+            *census.tunnels.entry(tunnel_state(facts.state)).or_default() += 1;
+            if facts.state != TunnelState::Closed {
+                census.tunnel_ids.push(id);
+            }
+        });
+        for ((id, state), count) in directory.census().counts() {
+            *census.sessions.entry(state).or_default() += count;
+            census.session_tunnels.push((id, count));
+        }
+        census
+    }
+}
+
+pub(super) fn counts(states: BTreeMap<&'static str, u64>) -> Vec<StateCount> {
+    states
+        .into_iter()
+        .map(|(state, count)| StateCount {
+            state: state.into(),
+            count,
+        })
+        .collect()
+}
+
+pub(crate) fn radius_status(server: ServerState) -> RadiusStatus {
+    let counts = server.counts;
+    RadiusStatus {
+        group: server.group,
+        address: server.address,
+        purpose: server.purpose.name().to_owned(),
+        state: server.health.name().to_owned(),
+        outstanding: server.outstanding as u64,
+        sent: counts.sent,
+        retransmitted: counts.retransmitted,
+        accepted: counts.accepted,
+        rejected: counts.rejected,
+        timeouts: counts.timeouts,
+        dropped: counts.unverified + counts.unknown,
+        probes: counts.probes,
+        last_wait_us: u64::try_from(counts.last_wait.as_micros()).unwrap_or(u64::MAX),
+    }
+}

@@ -1,0 +1,82 @@
+//! With `[cluster] automatic`, adds and removes members to match the configuration, by issuing the commands that an
+//! operator would.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_control::actors::context::Shared;
+use holdfast_management::api::ClusterOrder;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::joining::{Step, View};
+use tokio::time::sleep;
+
+use super::leader_commands;
+
+const LOG_TARGET: &str = "holdfast::operator::automatic";
+
+const LOOK: Duration = Duration::from_secs(1);
+/// The delay after a membership change has failed.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Keeps the membership in line with the configuration. Spawn it as a task.
+pub async fn keep(shared: Arc<Shared>) {
+    let Some(members) = &shared.members else { return };
+    if !shared.config.load().is_automatic() {
+        return;
+    }
+    let mut said = String::new();
+    loop {
+        sleep(LOOK).await;
+        members.forget_removed(&shared.config.load());
+        if members.is_removed(shared.config.load().node.id) {
+            // This node was removed, but may be listed in the configuration files again or still. Ask to
+            // rejoin.
+            members.knock();
+            continue;
+        }
+        let Some(step) = view(&shared, members).next_step() else {
+            continue;
+        };
+        let order = match step {
+            Step::Add(node) => ClusterOrder::Add { node },
+            Step::Remove(node) => ClusterOrder::Remove { node },
+        };
+        let step = leader_commands::in_words(order);
+        match leader_commands::carry_out(&shared, members, order).await {
+            Ok(_) => {
+                said.clear();
+                tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");
+            }
+            Err(error) => {
+                let text = error.to_string();
+                if text != said {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        step,
+                        "cannot change the cluster membership to match the configuration yet: {text}"
+                    );
+                }
+                said = text;
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+fn view(shared: &Shared, members: &Members) -> View {
+    let config = shared.config.load();
+    let listed = config.members.iter().map(|member| member.id);
+    let differs = |node: &NodeId| members.agreements().has_other_members(*node);
+    let group = members.group();
+    View {
+        me: config.node.id,
+        leader: shared.table.published().status().leader_id,
+        listed: listed.clone().collect(),
+        group: group.all(),
+        voters: group.voters.iter().copied().collect(),
+        alive: members.alive(),
+        differ: listed.filter(differs).collect(),
+        knocks: members.knocks(),
+    }
+}

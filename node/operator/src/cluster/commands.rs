@@ -1,0 +1,236 @@
+//! Executes cluster commands. For `holdfast cluster drain`, `undrain` and `rebalance`, it plans which tunnel groups go
+//! to which node, and moves them.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::commands::Move;
+use holdfast_cluster::table::Shares;
+use holdfast_cluster::{NodeId, Verdict};
+use holdfast_control::actors::context::Shared;
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_io::clock;
+use holdfast_management::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode, ErrorCode};
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::placement::plan_moves;
+use holdfast_runtime::peers::revocation::Revocation;
+use holdfast_runtime::table::ReplyTo;
+use tokio::sync::oneshot;
+use tokio::time::{Duration, timeout};
+
+use super::{frozen, handover, leader_commands, rolling_restart, status};
+use crate::backend::Process;
+use crate::recovery::promotion::Candidate;
+
+/// How long to wait for the table to accept or reject a move.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Executes a cluster command, and returns the resulting cluster status.
+pub async fn carry_out(
+    shared: &Shared,
+    process: &Process,
+    order: ClusterOrder,
+) -> Result<ClusterStatus, ApiError> {
+    let Some(members) = &shared.members else {
+        return Err(ApiError::new(
+            ErrorCode::NotFound,
+            "this is a standalone node: its configuration has no [cluster] section",
+        ));
+    };
+    if !matches!(order, ClusterOrder::Show | ClusterOrder::TakeTurn { .. }) {
+        frozen::refuse(shared)?;
+    }
+    let groups_moved = match order {
+        ClusterOrder::Show => 0,
+        ClusterOrder::Promote { force } => {
+            let (config, table) = (&shared.config.load_full(), &shared.table);
+            return Candidate {
+                config,
+                members,
+                table,
+            }
+            .promote(force)
+            .await;
+        }
+        ClusterOrder::TakeTurn { .. } => rolling_restart::take(shared, members).await.map(|()| 0)?,
+        ClusterOrder::Drain { .. } | ClusterOrder::Undrain { .. } | ClusterOrder::Rebalance => {
+            move_groups(shared, members, order).await?
+        }
+        ClusterOrder::Add { .. } | ClusterOrder::Remove { .. } => {
+            leader_commands::carry_out(shared, members, order).await?
+        }
+    };
+    let mut status = status::show(shared, members, process).await?;
+    status.groups_moved = groups_moved;
+    if let Some(text) = handover::given_again(&status, order) {
+        status.conditions.push(Condition {
+            since_unix_s: clock::unix().as_secs(),
+            ..ConditionCode::DrainUndone.with(&text)
+        });
+        status.warnings.push(text);
+    }
+    Ok(status)
+}
+
+/// Revokes a certificate on all members.
+pub async fn revoke(
+    shared: &Shared,
+    process: &Process,
+    certificate: &str,
+    node: NodeId,
+) -> Result<ClusterStatus, ApiError> {
+    let bad = |text: &str| ApiError::new(ErrorCode::BadRequest, text);
+    let revocation = Revocation {
+        certificate: certificate.parse().map_err(bad)?,
+        node,
+        since: clock::unix().as_secs(),
+    };
+    if let Some(members) = &shared.members {
+        let revoked = members.peers().revoke(revocation);
+        revoked.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
+    }
+    carry_out(shared, process, ClusterOrder::Show).await
+}
+
+/// Moves tunnel groups as the command requires. Returns the number of groups moved.
+pub(crate) async fn move_groups(
+    shared: &Shared,
+    members: &Members,
+    order: ClusterOrder,
+) -> Result<u32, ApiError> {
+    let moves = plan(shared, members, order)?;
+    let drained = match order {
+        ClusterOrder::Drain { node } => Some(node),
+        _ => None,
+    };
+    let must_have = match order {
+        ClusterOrder::Undrain { node } => Some(node),
+        _ => None,
+    };
+    handover::give(shared, members, moves, drained, must_have).await
+}
+
+/// Gives a node that runs for the first time its full share of the groups, and returns how many have moved.
+/// The plan includes all serving members, running or not, because nodes that start together disagree about
+/// which are running and would take each other's groups.
+pub(crate) async fn move_first_share(shared: &Shared, members: &Members) -> Result<u32, ApiError> {
+    let node = shared.table.published().me();
+    let mut serving = members.group().voters.clone();
+    let is_voter = serving.contains(&node);
+    serving.retain(|voter| !members.is_witness(*voter));
+    let moves = plan_moves(&shares(shared), &serving, None, Some(node));
+    match (is_voter, moves.is_empty()) {
+        (false, _) => Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "this node is not a voter yet",
+        )),
+        (true, true) => Ok(0),
+        (true, false) => {
+            fit_owners(members, None, Some(node))?;
+            handover::give(shared, members, moves, None, Some(node)).await
+        }
+    }
+}
+
+/// Returns the groups to move, keyed by their new owner.
+fn plan(
+    shared: &Shared,
+    members: &Members,
+    order: ClusterOrder,
+) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
+    let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
+        ClusterOrder::Drain { node } | ClusterOrder::Remove { node } => {
+            (Some(known(shared, members, node)?), None)
+        }
+        ClusterOrder::Undrain { node } => (None, Some(known(shared, members, node)?)),
+        ClusterOrder::Rebalance => (None, None),
+        ClusterOrder::Show
+        | ClusterOrder::Add { .. }
+        | ClusterOrder::Promote { .. }
+        | ClusterOrder::TakeTurn { .. } => {
+            return Ok(BTreeMap::new());
+        }
+    };
+    let owners = fit_owners(members, from, to)?;
+    Ok(plan_moves(&shares(shared), &owners, from, to))
+}
+
+/// Returns the nodes that can take groups from `from`. The error explains why there is none, or why `to` is
+/// not among them.
+fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Result<Vec<NodeId>, ApiError> {
+    let can_own = |node: NodeId| members.can_own(node);
+    let alive = members.alive();
+    let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
+    if let Some(to) = to.filter(|to| !can_own(*to)) {
+        let text = format!(
+            "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
+             unresponsive"
+        );
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    owners.retain(|node| from != Some(*node));
+    let owners = members.fit(owners);
+    if let Some(to) = to.filter(|to| members.is_full(*to) && !owners.contains(to)) {
+        let text = format!("the disk of node {to} is full; free some space on that node first");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if let Some(to) = to.filter(|to| members.health(*to).is_sick() && !owners.contains(to)) {
+        let text = format!("node {to} is stalling; see \"holdfast cluster status\"");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
+        && let Some(lack) = members.lacks(to).first()
+    {
+        return Err(ApiError::new(
+            ErrorCode::Unavailable,
+            lack.text(format_args!("node {to}")),
+        ));
+    }
+    if let Some(to) = to.filter(|to| !owners.contains(to)) {
+        let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
+            (false, _) => "the LACs",
+            (true, _) => "the core",
+        };
+        let text = format!(
+            "node {to} has no route to {text}, or the route returned only seconds ago, while other nodes \
+             have routes to both the LACs and the core; see \"holdfast cluster status\""
+        );
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if owners.is_empty() {
+        let text = "no other node is available to take over the tunnel groups";
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    Ok(owners)
+}
+
+/// Returns this node's view of the groups and their owners.
+pub(crate) fn shares(shared: &Shared) -> Shares {
+    let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
+    Shares::new(
+        |group| shared.table.published().owner(group),
+        tied.map(|(tunnel, _)| tunnel.group()),
+    )
+}
+
+fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
+    let config = shared.config.load();
+    let is_member = config.has_member(node) || members.group().contains(node);
+    is_member
+        .then_some(node)
+        .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
+}
+
+/// Proposes a move to the table, and waits for the result.
+pub(crate) async fn propose(shared: &Shared, command: Move) -> Result<(), ApiError> {
+    let (waiter, verdict) = oneshot::channel();
+    shared.table.propose(ReplyTo::Waiter(waiter), command);
+    match timeout(PATIENCE, verdict).await {
+        Ok(Ok(Verdict::Accepted { .. })) => Ok(()),
+        Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
+        Ok(Err(_)) | Err(_) => Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "the change was not committed in time, but may still take effect: the cluster has no quorum, or the \
+             leader has just changed; try again",
+        )),
+    }
+}

@@ -1,0 +1,286 @@
+//! Finalizes an upgrade: raises the table version beyond the one that the previous release can read, on an
+//! operator's command or when `[node] auto_finalize` has passed.
+//!
+//! Every member is queried first (a survey). The member's version as recorded in Raft is not enough, because
+//! the member may since have been stopped for a rollback.
+
+mod countdown;
+mod stored;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use holdfast_cluster::commands::Raise;
+use holdfast_cluster::limits::{
+    COMMAND_VERSION, EXPIRY_FROM, RIDE_THROUGH_FROM, ROLLBACK_VERSION, SHARED_NETWORKS_FROM,
+};
+use holdfast_cluster::replica::{Replica, VersionCeiling};
+use holdfast_cluster::{NodeId, Verdict};
+use holdfast_config::Config;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::{ApiError, ErrorCode, Finalized, PendingFinalization};
+use holdfast_monitoring::http::exposition::Exposition;
+use holdfast_runtime::table::ReplyTo;
+use tokio::sync::oneshot;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+use self::countdown::{Due, Obstacle, Report, Survey};
+use self::stored::Stored;
+use super::member_rpc::{AllMembers, Question};
+
+const LOG_TARGET: &str = "holdfast::operator::finalization";
+
+/// The features that become available with a finalization, each with the table version that it needs.
+const FEATURES: [(&str, u32); 3] = [
+    ("ride-through", RIDE_THROUGH_FROM),
+    ("stored-shared-networks", SHARED_NETWORKS_FROM),
+    ("stored-expiry-dates", EXPIRY_FROM),
+];
+
+/// How often each member asks the others while a finalization is pending.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the table's thread may take to show that it is working.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the new version may take to be committed.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// This node's state for finalizing an upgrade.
+#[derive(Debug)]
+pub struct Finalization {
+    state: Mutex<State>,
+    members: OnceLock<Weak<AllMembers>>,
+}
+
+#[derive(Debug)]
+struct State {
+    stored: Stored,
+    last_survey: Option<Survey>,
+}
+
+impl Finalization {
+    /// Reads the stored countdown, and keeps `replica` from raising the table version too far.
+    pub fn open(config: &Config, replica: &mut Replica) -> Self {
+        let (node, table) = (&config.node, replica.table());
+        let mut stored = Stored::read(&node.data_dir, table.incarnation(node.id).unwrap_or(0));
+        // A node that joins a cluster also starts with an empty table, but not as a voter.
+        if table.known_nodes().next().is_none() && replica.members().voters.contains(&node.id) {
+            stored.is_founder = true;
+        }
+        replica.set_version_ceiling(match stored.is_founder {
+            true => VersionCeiling::AfterFirstRaise(ROLLBACK_VERSION),
+            false => VersionCeiling::At(ROLLBACK_VERSION),
+        });
+        Self {
+            state: Mutex::new(State {
+                stored,
+                last_survey: None,
+            }),
+            members: OnceLock::new(),
+        }
+    }
+
+    /// Executes `holdfast cluster finalize`.
+    pub(crate) async fn finalize(&self, shared: &Shared) -> Result<Finalized, ApiError> {
+        let refusal =
+            |code, why: String| ApiError::new(code, format!("the upgrade was not finalized: {why}"));
+        let previous_version = shared.table.published().version();
+        if previous_version < COMMAND_VERSION {
+            let all = self.members.get().and_then(Weak::upgrade);
+            let all = all
+                .ok_or_else(|| refusal(ErrorCode::Unavailable, "this node is starting or stopping".into()))?;
+            survey(&all)
+                .await
+                .map_err(|obstacle| refusal(ErrorCode::Unavailable, obstacle.to_string()))?;
+            raise(shared, "operator").await?;
+        }
+        Ok(Finalized {
+            previous_version,
+            table_version: COMMAND_VERSION,
+            features: features_after(previous_version),
+        })
+    }
+
+    /// This node's answer in a survey.
+    pub(crate) async fn report(&self, shared: &Shared) -> Report {
+        let obstacle = own_obstacle(shared).await;
+        Report {
+            version: COMMAND_VERSION,
+            remaining: self
+                .state()
+                .stored
+                .countdown
+                .remaining(shared.config.load().node.auto_finalize.0),
+            obstacle,
+        }
+    }
+
+    /// Returns the state of the pending finalization, or `None` if the upgrade is finalized.
+    pub(crate) fn pending(&self, shared: &Shared) -> Option<PendingFinalization> {
+        let table_version = shared.table.published().version();
+        let remaining = match self.state().last_survey {
+            Some(Ok(Due::In(time))) => Ok(time),
+            Some(Ok(Due::Never(node))) => Err(format!("[node] auto_finalize is \"never\" on node {node}")),
+            Some(Err(obstacle)) => Err(obstacle.to_string()),
+            None => Err("this node has only just started".to_owned()),
+        };
+        let remaining_seconds = remaining.as_ref().ok().map(Duration::as_secs);
+        (table_version < COMMAND_VERSION).then(|| PendingFinalization {
+            table_version,
+            target_version: COMMAND_VERSION,
+            remaining_seconds,
+            deadline_unix_s: remaining_seconds.map(|time| clock::unix().as_secs().saturating_add(time)),
+            reason: remaining.err().unwrap_or_default(),
+            waiting_features: features_after(table_version),
+        })
+    }
+
+    pub(crate) fn metrics(&self, out: &mut Exposition, shared: &Shared) {
+        let pending = self.pending(shared);
+        let help = "1 while an upgrade is not finalized and can be rolled back.";
+        out.gauge("finalization_pending", help, &[], u8::from(pending.is_some()));
+        let pending = pending.unwrap_or_default();
+        let help = "When the upgrade is finalized automatically, in Unix seconds; 0 if there is no deadline.";
+        out.gauge(
+            "finalization_deadline_timestamp_seconds",
+            help,
+            &[],
+            pending.deadline_unix_s.unwrap_or(0),
+        );
+        for (name, _) in FEATURES {
+            let help = "1 while this feature waits for the finalization of an upgrade.";
+            let waits = pending.waiting_features.iter().any(|feature| feature == name);
+            out.gauge(
+                "finalization_waiting",
+                help,
+                &[("feature", name)],
+                u8::from(waits),
+            );
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs the countdown until the upgrade is finalized. Spawn it as a task.
+pub async fn keep(all: Arc<AllMembers>) {
+    let (shared, this) = (&all.backend.shared, &all.backend.process.finalization);
+    let published = shared.table.published();
+    let directory = || shared.config.load().node.data_dir.clone();
+    let write = |stored: Stored| {
+        let directory = directory();
+        spawn_blocking(move || stored.write(&directory))
+    };
+    this.members.get_or_init(|| Arc::downgrade(&all));
+    this.state().stored.incarnation = published.incarnation();
+    let mut written = this.state().stored;
+    if published.version() < COMMAND_VERSION {
+        let _ = write(written).await;
+    }
+    while published.version() < COMMAND_VERSION {
+        let survey = survey(&all).await;
+        if survey == Ok(Due::In(Duration::ZERO))
+            && published.leads()
+            && let Err(error) = raise(shared, "auto_finalize").await
+        {
+            tracing::warn!(target: LOG_TARGET, "{error}");
+        }
+        let stored = {
+            let (mut state, delay) = (this.state(), shared.config.load().node.auto_finalize.0);
+            state
+                .stored
+                .countdown
+                .handle_input(clock::since_boot(), delay, survey);
+            state.last_survey = Some(survey);
+            state.stored
+        };
+        if stored.countdown.has_outdated(&written.countdown) {
+            written = stored;
+            let _ = write(written).await;
+        }
+        sleep(SURVEY_INTERVAL).await;
+    }
+    let directory = directory();
+    spawn_blocking(move || Stored::remove(&directory));
+}
+
+/// Queries every member, including witnesses and learners.
+async fn survey(all: &Arc<AllMembers>) -> Survey {
+    let shared = &all.backend.shared;
+    let group = || shared.members.iter().flat_map(|members| members.group().all());
+    let mut nodes = std::collections::BTreeSet::from_iter(group());
+    nodes.insert(shared.table.published().me());
+    let asking: JoinSet<_> = nodes.iter().map(|node| ask(all.clone(), *node)).collect();
+    let mut answers = asking.join_all().await;
+    let added_meanwhile = group().filter(|node| !nodes.contains(node));
+    answers.extend(added_meanwhile.map(|node| (node, Err(Obstacle::NoAnswer(node)))));
+    countdown::evaluate(answers)
+}
+
+async fn ask(all: Arc<AllMembers>, node: NodeId) -> (NodeId, Result<Report, Obstacle>) {
+    // An older release does not support this query, but sends its version when it connects.
+    let peers = all
+        .backend
+        .shared
+        .members
+        .as_ref()
+        .map(|members| members.peers().status());
+    let peer = peers
+        .into_iter()
+        .flatten()
+        .find(|peer| peer.member.id == node && peer.connected.is_some());
+    if peer
+        .and_then(|peer| peer.hello)
+        .is_some_and(|hello| hello.newest_version < COMMAND_VERSION)
+    {
+        return (node, Err(Obstacle::OlderRelease(node)));
+    }
+    let answer = all.ask(Some(node), Question::Finalization).await;
+    (node, answer.map_err(|_| Obstacle::NoAnswer(node)))
+}
+
+async fn own_obstacle(shared: &Shared) -> Option<Obstacle> {
+    let (published, members) = (shared.table.published(), shared.members.as_ref());
+    // Never finalize with a failed session table, because that failure is a reason to roll back.
+    let is_working = timeout(TABLE_TIMEOUT, shared.table.peek(|_| ())).await == Ok(Some(()));
+    if shared.engine.gate.closing.load(Relaxed) || members.is_some_and(|members| members.is_any_stopping()) {
+        return Some(Obstacle::MemberStopping);
+    }
+    if !is_working
+        || published.status().leader_id == NodeId::NONE
+        || members.is_some_and(|members| members.is_lonely())
+    {
+        return Some(Obstacle::NotInSync(published.me()));
+    }
+    // After a downgrade of the package, the newer process keeps running until its turn to restart, or
+    // indefinitely if the older release rejects a configuration key.
+    let is_replaced =
+        std::env::current_exe().is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"));
+    is_replaced.then_some(Obstacle::BinaryReplaced(published.me()))
+}
+
+async fn raise(shared: &Shared, cause: &str) -> Result<(), ApiError> {
+    let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
+    shared.table.propose(ReplyTo::Waiter(waiter), Raise { version });
+    let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {
+        let text = "the finalization was not confirmed in time, but may still take effect; do not roll back until \
+                    \"holdfast status\" on the leader shows the outcome";
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    };
+    tracing::info!(
+        target: LOG_TARGET,
+        version,
+        cause,
+        "finalized the upgrade; a rollback is no longer possible"
+    );
+    Ok(())
+}
+
+fn features_after(version: u32) -> Vec<String> {
+    let waiting = FEATURES.iter().filter(|(_, from)| version < *from);
+    waiting.map(|(name, _)| (*name).to_owned()).collect()
+}

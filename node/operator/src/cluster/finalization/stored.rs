@@ -1,0 +1,93 @@
+//! Persists the finalization countdown in the file `finalization` in the data directory. The file exists only
+//! while a finalization is pending.
+//!
+//! The state cannot be in the session table, which must keep the previous release's format. That release
+//! ignores the file.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use holdfast_cluster::limits::COMMAND_VERSION;
+use serde::{Deserialize, Serialize};
+
+use super::countdown::Countdown;
+
+const LOG_TARGET: &str = "holdfast::operator::finalization::stored";
+
+const FILE: &str = "finalization";
+
+/// The content of the file, as JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stored {
+    /// The table version that the finalization leads to.
+    target_version: u32,
+    /// The incarnation of the process that wrote the file.
+    pub incarnation: u64,
+    /// Whether this release created the session table.
+    pub is_founder: bool,
+    pub countdown: Countdown,
+}
+
+impl Stored {
+    /// Reads the file. `incarnation` is this node's latest one in the session table. If the file has an earlier one, another
+    /// release has run since, and the count starts again, as it does without a valid file.
+    pub fn read(directory: &Path, incarnation: u64) -> Self {
+        let bytes = fs::read(directory.join(FILE)).unwrap_or_default();
+        let stored = serde_json::from_slice::<Self>(&bytes).ok();
+        let valid = stored.filter(|it| it.target_version == COMMAND_VERSION && it.incarnation >= incarnation);
+        valid.unwrap_or(Self {
+            target_version: COMMAND_VERSION,
+            incarnation,
+            is_founder: false,
+            countdown: Countdown::default(),
+        })
+    }
+
+    /// Replaces the file atomically. A failure can only delay the finalization, so it is just logged.
+    pub fn write(&self, directory: &Path) {
+        let file = directory.join(FILE);
+        if let Err(error) = self.replace(&file) {
+            holdfast_telemetry::throttled!(warn, target: LOG_TARGET, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
+        }
+    }
+
+    /// Removes the file. A failure is harmless, because the next upgrade has another target version.
+    pub fn remove(directory: &Path) {
+        let _ = fs::remove_file(directory.join(FILE));
+    }
+
+    fn replace(&self, path: &Path) -> io::Result<()> {
+        let new = path.with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.sync_data()?;
+        fs::rename(new, path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_is_ignored_if_it_is_damaged_or_another_release_has_run() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let read = |incarnation| Stored::read(directory.path(), incarnation);
+        let stored = Stored {
+            is_founder: true,
+            ..read(4)
+        };
+        stored.write(directory.path());
+        assert_eq!(read(4), stored);
+        assert!(!read(5).is_founder);
+        Stored {
+            target_version: COMMAND_VERSION - 1,
+            ..stored
+        }
+        .write(directory.path());
+        assert!(!read(4).is_founder);
+        fs::write(directory.path().join(FILE), b"{\xff").expect("written");
+        assert!(!read(4).is_founder);
+    }
+}

@@ -1,0 +1,374 @@
+//! Planned handover of tunnel groups to other nodes: for `drain`, `undrain`, `rebalance` and `remove`, and when one
+//! node of a cluster shuts down.
+//!
+//! The current owner performs the handover. It delays new calls, lets PPP negotiations finish, and commits the next
+//! owner to the table ([`holdfast_lns::handover`] decides when). The node that received the command asks the owner and
+//! watches the table, and moves the groups itself if the owner is dead or too slow.
+
+pub mod failback;
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::commands::Move;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_lns::handover::{FINISH, Handover, LEAVE, Phase};
+use holdfast_management::api::{ApiError, ClusterOrder, ClusterStatus, ErrorCode};
+use holdfast_protocol::Group;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::handover::{HandOver, Notice};
+use holdfast_runtime::peers::Frame;
+use holdfast_runtime::table::ReplyTo;
+use holdfast_telemetry::metrics::Counter;
+use tokio::time::{Instant, sleep};
+
+use super::commands::{propose, shares};
+use super::membership;
+
+const LOG_TARGET: &str = "holdfast::operator::handover";
+
+/// How often to check which groups are ready to move, and which have moved.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// A move that is not committed within this time is proposed again, because a change of leader may have lost
+/// it.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// How long to wait for the owner beyond its own time limit for the handover.
+const ANSWER: Duration = Duration::from_secs(1);
+
+/// How long a drained leader may take to transfer the leadership.
+const LEAD: Duration = Duration::from_secs(2);
+
+/// How long to wait for the notices of other nodes that are stopping at the same time. Those nodes must not
+/// receive any groups.
+const OTHERS_HEARD: Duration = Duration::from_millis(50);
+
+/// How long to wait for the shards to relay their held messages to the new owners.
+const LAST_RELAYS: Duration = Duration::from_millis(50);
+
+/// The planned new owner of each group. `NodeId::NONE` means any node.
+type Wanted = BTreeMap<Group, NodeId>;
+
+/// Performs the handovers that other members request, for as long as the node runs. Spawn it as a task.
+pub async fn serve(shared: Arc<Shared>) {
+    let orders = shared.members.as_ref().and_then(|members| members.hand_overs());
+    let Some(mut orders) = orders else { return };
+    while let Some(HandOver { groups, to, lead }) = orders.recv().await {
+        let shared = shared.clone();
+        tokio::spawn(async move {
+            hand_over(&shared, groups.into_iter().map(|group| (group, to)).collect()).await;
+            if lead {
+                pass_lead_on(&shared).await;
+            }
+        });
+    }
+}
+
+/// Moves groups from their current owners to the new owners in `moves`, waits for completion, and returns the
+/// number of groups.
+///
+/// The node `drained` also gives up the leadership. If a group planned for `must_have` goes to another node,
+/// it is moved again, because some members may not have learned yet that `must_have` is serving.
+pub async fn give(
+    shared: &Shared,
+    members: &Members,
+    moves: BTreeMap<NodeId, Vec<u32>>,
+    drained: Option<NodeId>,
+    must_have: Option<NodeId>,
+) -> Result<u32, ApiError> {
+    let published = shared.table.published();
+    let mut here = Wanted::new();
+    let mut elsewhere: BTreeMap<(NodeId, NodeId), Vec<Group>> = BTreeMap::new();
+    let mut left: Vec<(Group, NodeId, NodeId)> = Vec::new();
+    for (to, groups) in moves {
+        for group in groups.into_iter().filter_map(Group::from_record) {
+            let from = published.owner(group);
+            left.push((group, from, to));
+            if from == published.me() {
+                here.insert(group, to);
+            } else {
+                elsewhere.entry((from, to)).or_default().push(group);
+            }
+        }
+    }
+    let count = left.len() as u32;
+    let mut at_once = Vec::new();
+    for ((from, to), groups) in elsewhere {
+        let order = HandOver {
+            groups: groups.clone(),
+            to,
+            lead: false,
+        };
+        let order = Frame::Order(Notice::HandOver(order).encode());
+        if !members.is_alive(from) || !members.peers().send(from, order) {
+            at_once.extend(groups.into_iter().map(|group| (group, from, to)));
+        }
+    }
+    move_now(shared, members, at_once).await?;
+    hand_over(shared, here).await;
+    let until = Instant::now() + FINISH + LEAVE + ANSWER;
+    let is_left = |(group, from, to): &(Group, NodeId, NodeId)| {
+        let owner = published.owner(*group);
+        owner == *from || (must_have == Some(*to) && owner != *to)
+    };
+    left.retain(is_left);
+    while !left.is_empty() && Instant::now() < until {
+        sleep(LOOK).await;
+        left.retain(is_left);
+    }
+    if !left.is_empty() {
+        tracing::warn!(
+            target: LOG_TARGET,
+            groups = left.len(),
+            "the owner did not hand over these tunnel groups in time; reassigning them without a handover"
+        );
+        move_now(shared, members, left).await?;
+    }
+    if let Some(drained) = drained {
+        members.tell_drained(drained, published.me());
+        take_lead_from(shared, members, drained).await;
+    }
+    Ok(count)
+}
+
+/// Returns a warning if a drained node owns groups again, because of another command or a failover.
+pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String> {
+    let ClusterOrder::Drain { node } = order else {
+        return None;
+    };
+    let groups = status.nodes.iter().find(|row| row.id == node)?.groups;
+    (groups > 0).then(|| {
+        format!(
+            "node {node} was assigned tunnel groups during the drain and owns {groups}; drain it again when \
+             no other cluster operation is in progress"
+        )
+    })
+}
+
+/// Reassigns groups without their owner's cooperation, as in a failover.
+async fn move_now(
+    shared: &Shared,
+    members: &Members,
+    moves: Vec<(Group, NodeId, NodeId)>,
+) -> Result<(), ApiError> {
+    let mut by_owner: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    for (group, _, to) in moves {
+        by_owner.entry(to).or_default().push(u32::from(group.get()));
+    }
+    for (to, groups) in by_owner {
+        if !members.can_own(to) {
+            let text = format!(
+                "node {to}, which was chosen to take over tunnel groups, is stopping or unresponsive; run \
+                 the command again"
+            );
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
+        propose(shared, Move { groups, to: to.get() }).await?;
+    }
+    Ok(())
+}
+
+/// Makes a drained node transfer the leadership, if it is the leader.
+async fn take_lead_from(shared: &Shared, members: &Members, drained: NodeId) {
+    let leads = || shared.table.published().status().leader_id == drained;
+    if !leads() {
+        return;
+    }
+    if drained == shared.table.published().me() {
+        return pass_lead_on(shared).await;
+    }
+    let order = HandOver {
+        lead: true,
+        ..HandOver::default()
+    };
+    members
+        .peers()
+        .send(drained, Frame::Order(Notice::HandOver(order).encode()));
+    let until = Instant::now() + LEAD;
+    while leads() && Instant::now() < until {
+        sleep(LOOK).await;
+    }
+}
+
+async fn pass_lead_on(shared: &Shared) {
+    if let Some(leader) = membership::hand_over(shared).await {
+        tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
+    }
+}
+
+/// Hands over all groups of this node, for example before it stops, if another node can take them.
+pub async fn leave(shared: &Shared, members: &Members) {
+    if !members.could_take_over() {
+        return;
+    }
+    let published = shared.table.published();
+    let until = Instant::now() + OTHERS_HEARD + FINISH + LEAVE;
+    sleep(OTHERS_HEARD).await;
+    // Repeat, because other stopping nodes may hand their groups to this one, and an unresponsive successor
+    // may recover.
+    while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
+        hand_over(
+            shared,
+            shares(shared).drain(published.me(), &successors(shared, members)),
+        )
+        .await;
+        sleep(LOOK).await;
+    }
+    sleep(LAST_RELAYS).await;
+}
+
+/// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
+/// does not detect that state. Spawn it as a task.
+pub async fn leave_while_unfit(shared: Arc<Shared>) {
+    let Some(members) = &shared.members else { return };
+    let published = shared.table.published();
+    loop {
+        sleep(AGAIN).await;
+        if members.is_unfit(published.me())
+            && members
+                .agreements()
+                .is_before_fitness(published.status().leader_id)
+        {
+            leave(&shared, members).await;
+        }
+    }
+}
+
+/// Hands over the groups in `wanted` that this node owns and that no other task is handing over. Returns when
+/// they have moved, or when the handover has failed.
+async fn hand_over(shared: &Shared, wanted: Wanted) {
+    let Some(members) = &shared.members else { return };
+    let claims = Claims::new(shared, wanted.keys().copied());
+    if claims.groups.is_empty() {
+        return;
+    }
+    let published = shared.table.published();
+    let is_here = |group| published.owner(group) == published.me();
+    let is_under_way = |group| shared.engine.gate.departures.has_under_way(group);
+    let mut handover = Handover::new(clock::since_boot(), claims.groups.iter().copied());
+    let mut proposed = Duration::ZERO;
+    let mut due: Vec<Group> = Vec::new();
+    loop {
+        let now = clock::since_boot();
+        let newly = handover.handle_look(now, is_here, is_under_way);
+        claims.set_phases(handover.phases(now));
+        note_cut(shared, newly.iter().filter(|group| is_under_way(**group)).count());
+        if handover.is_done() || handover.is_in_vain(now) {
+            break;
+        }
+        // Move only the groups that became ready in an earlier poll. By now, the table has applied the
+        // changes that were proposed for them before they started to leave.
+        if now.saturating_sub(proposed) >= AGAIN {
+            proposed = now;
+            due = handover
+                .leaving()
+                .filter(|group| !newly.contains(group))
+                .collect();
+        }
+        if !propose_moves(shared, members, &wanted, due) {
+            break;
+        }
+        due = newly;
+        sleep(LOOK).await;
+    }
+    let kept = claims.groups.iter().filter(|group| is_here(**group)).count();
+    note_end(shared, claims.groups.len() - kept, kept);
+}
+
+/// Proposes a new owner for each of `groups`. Returns `false` if no node can take them.
+fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Vec<Group>) -> bool {
+    let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    let able = successors(shared, members);
+    // For groups whose planned owner has become unfit meanwhile.
+    let instead = LazyCell::new(|| shares(shared).drain(shared.table.published().me(), &able));
+    if able.is_empty() {
+        return groups.is_empty();
+    }
+    for group in groups {
+        let planned = wanted.get(&group).filter(|node| able.contains(node));
+        let Some(&to) = planned.or_else(|| instead.get(&group)) else {
+            continue;
+        };
+        moves.entry(to).or_default().push(u32::from(group.get()));
+    }
+    for (to, groups) in moves {
+        // No reply is needed: the caller sees the result in the table.
+        shared
+            .table
+            .propose(ReplyTo::Nobody, Move { groups, to: to.get() });
+    }
+    true
+}
+
+/// The other nodes that can take over groups now.
+fn successors(shared: &Shared, members: &Members) -> Vec<NodeId> {
+    let me = shared.table.published().me();
+    let alive = members.alive().into_iter();
+    members.fit(
+        alive
+            .filter(|node| *node != me && members.can_own(*node))
+            .collect(),
+    )
+}
+
+fn note_cut(shared: &Shared, groups: usize) {
+    for _ in 0..groups {
+        shared.metrics.count(Counter::GroupsCut);
+    }
+}
+
+fn note_end(shared: &Shared, gone: usize, kept: usize) {
+    for _ in 0..gone {
+        shared.metrics.count(Counter::GroupsHandedOver);
+    }
+    for _ in 0..kept {
+        shared.metrics.count(Counter::GroupsKept);
+    }
+    match kept {
+        0 => tracing::info!(target: LOG_TARGET, groups = gone, "tunnel groups handed over"),
+        _ => tracing::warn!(
+            target: LOG_TARGET,
+            groups = gone,
+            kept,
+            "handover incomplete: this node keeps the tunnel groups that no other node took over"
+        ),
+    }
+}
+
+/// The groups that one task is handing over. Dropping it releases the claims, whether or not the groups have
+/// moved.
+struct Claims<'a> {
+    shared: &'a Shared,
+    groups: Vec<Group>,
+}
+
+impl<'a> Claims<'a> {
+    fn new(shared: &'a Shared, groups: impl Iterator<Item = Group>) -> Self {
+        let published = shared.table.published();
+        let is_here = |group: &Group| published.owner(*group) == published.me();
+        let groups = groups.filter(|group| is_here(group) && shared.engine.gate.departures.claim(*group));
+        Self {
+            groups: groups.collect(),
+            shared,
+        }
+    }
+
+    fn set_phases(&self, phases: impl Iterator<Item = (Group, Phase)>) {
+        for (group, phase) in phases {
+            self.shared.engine.gate.departures.set_phase(group, phase);
+        }
+    }
+}
+
+impl Drop for Claims<'_> {
+    fn drop(&mut self) {
+        for group in &self.groups {
+            self.shared.engine.gate.departures.release(*group);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Automatic failback: a node takes its share of the tunnel groups when a new cluster starts, and when it is
+//! healthy again after losing its groups by stalling, hanging or being unfit.
+
+use std::sync::Arc;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::Health;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::{Pulses, clock};
+use holdfast_management::api::{ApiError, ClusterOrder};
+use holdfast_protocol::Group;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
+
+use crate::cluster::commands::{move_first_share, move_groups};
+
+const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
+
+/// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
+pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
+    let Some(members) = &shared.members else { return };
+    // An automatic member asks for its share in any case, and a joining one waits for the operator.
+    let is_founder = shared.table.published().incarnation() == 1
+        && matches!(&shared.config.load().cluster, Some(cluster) if !cluster.join && !cluster.automatic);
+    let mut reclaim = Reclaim::monitor(clock::since_boot(), is_founder);
+    while let Some(among) = next_request(&shared, members, &mut reclaim, Some(&pulses)).await {
+        let moved = move_share(&shared, members, among).await;
+        if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
+            continue;
+        }
+        match (among, moved) {
+            (ShareAmong::AllMembers, Ok(groups)) => tracing::info!(
+                target: LOG_TARGET,
+                groups,
+                "this node has taken over its share of the tunnel groups"
+            ),
+            (ShareAmong::FitMembers, Ok(groups)) => tracing::info!(
+                target: LOG_TARGET,
+                groups,
+                "this node has recovered and has taken its share of the tunnel groups back"
+            ),
+            (ShareAmong::AllMembers, Err(error)) => {
+                tracing::debug!(target: LOG_TARGET, "this node cannot take its share yet: {error}")
+            }
+            (ShareAmong::FitMembers, Err(error)) => {
+                tracing::debug!(target: LOG_TARGET, "this node cannot take its tunnel groups back yet: {error}")
+            }
+        }
+    }
+}
+
+/// Drives `reclaim` until it asks for groups or ends. Only [`Reclaim::monitor`] needs the health of the threads.
+pub(crate) async fn next_request(
+    shared: &Shared,
+    members: &Members,
+    reclaim: &mut Reclaim,
+    pulses: Option<&Pulses>,
+) -> Option<ShareAmong> {
+    let published = shared.table.published();
+    loop {
+        tokio::time::sleep(reclaim.poll_timeout()?.saturating_sub(clock::since_boot())).await;
+        if reclaim.handle_drain(clock::since_boot(), || members.take_drained()) {
+            members.fitness().handle_drain();
+        }
+        let node = NodeState {
+            owns_groups: published.own_groups().next().is_some(),
+            health: pulses.map_or(Health::Well, |pulses| pulses.condition().health),
+            is_unfit: members.is_unfit(published.me()),
+            is_held_down: members.fitness().is_held_down(),
+            is_resetting_links: members.is_resetting_links(),
+            has_unowned_groups: Group::all().any(|group| published.owner(group) == NodeId::NONE),
+        };
+        if let Some(among) = reclaim.handle_timeout(clock::since_boot(), node) {
+            return Some(among);
+        }
+    }
+}
+
+/// Moves this node's share to it, and returns the number of groups that have moved.
+pub(crate) async fn move_share(
+    shared: &Shared,
+    members: &Members,
+    among: ShareAmong,
+) -> Result<u32, ApiError> {
+    let node = shared.table.published().me();
+    match among {
+        ShareAmong::AllMembers => move_first_share(shared, members).await,
+        ShareAmong::FitMembers => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
+    }
+}

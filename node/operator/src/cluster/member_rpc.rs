@@ -1,0 +1,296 @@
+//! Management requests between members, which let any node answer for the whole cluster. Each member reports
+//! its problems to the others, and handles the requests that only it can answer.
+//!
+//! A message consists of one byte for its kind, the request ID, and JSON. A member of an older release
+//! ignores it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_management::api::{ApiError, Backend, ClusterOrder, Condition, ErrorCode, WorstLine};
+use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::peers::Frame;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::Counter;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::NodeBackend;
+use crate::commands::netmasks;
+use crate::queries::{conditions, quality, why};
+
+const LOG_TARGET: &str = "holdfast::operator::members";
+
+const PROBLEMS: u8 = 1;
+const QUESTION: u8 = 2;
+const ANSWER_PIECE: u8 = 3;
+const ANSWER_END: u8 = 4;
+
+/// How often a member reports its problems, and how long a report stays valid.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_LIFETIME: Duration = Duration::from_secs(12);
+/// The maximum number of problems in one report, so that it fits into a frame.
+const REPORTED_MAX: usize = 64;
+/// The size of one chunk of a reply, and the maximum number of queued chunks.
+const PIECE_BYTES: usize = 60_000;
+const PIECES_MAX: usize = 64;
+/// The maximum number of concurrent requests from other members. Further ones are dropped and counted in
+/// `orders_dropped_total`.
+const ANSWERING_MAX: usize = 16;
+/// How long a member may take to answer a query, and to carry out a command.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+/// Delays a shutdown, so that the reply is sent before the process exits.
+const SHUTDOWN_DELAY: Duration = Duration::from_millis(300);
+
+/// A request to this node or to another member. `operator` is the account name, which the member logs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Question {
+    Status {
+        counters: bool,
+    },
+    WorstLines {
+        lac: String,
+    },
+    Finalization,
+    SharedNetworks,
+    ClearSharedNetwork(ipnet::Ipv4Net),
+    Reload {
+        operator: String,
+    },
+    Shutdown {
+        operator: String,
+        disconnect: bool,
+        in_turn: bool,
+    },
+}
+
+/// Sends management requests to any member, including this node, and handles those from other members.
+#[derive(Debug)]
+pub struct AllMembers {
+    pub(crate) backend: Arc<NodeBackend>,
+    runtime: Handle,
+    answering: Arc<Semaphore>,
+    /// This node's requests that are waiting for reply chunks, by request ID.
+    open: Mutex<HashMap<u64, mpsc::Sender<Piece>>>,
+    reports: Mutex<BTreeMap<NodeId, (Instant, Vec<Condition>)>>,
+}
+
+/// One chunk of a reply: whether it is the last one, and its bytes.
+type Piece = (bool, Vec<u8>);
+
+impl AllMembers {
+    /// Starts handling requests from the other members. Must be called inside a tokio runtime.
+    pub fn start(backend: NodeBackend) -> Arc<Self> {
+        let all = Arc::new(Self {
+            backend: Arc::new(backend),
+            runtime: Handle::current(),
+            answering: Arc::new(Semaphore::new(ANSWERING_MAX)),
+            open: Mutex::default(),
+            reports: Mutex::default(),
+        });
+        if let Some(members) = &all.backend.shared.members {
+            members.topics().listen(Topic::Management, all.clone());
+        }
+        all
+    }
+
+    /// Periodically refreshes the start times of this node's problems, and reports the problems to the other
+    /// members. Spawn it as a task.
+    pub async fn keep_reporting(self: Arc<Self>) {
+        let NodeBackend { shared, process, .. } = &*self.backend;
+        loop {
+            let (_, mut own) = conditions::of_node(shared, process);
+            if let Some(members) = &shared.members {
+                own.retain(|it| it.node != 0);
+                own.truncate(REPORTED_MAX);
+                members
+                    .peers()
+                    .order_all(&message(PROBLEMS, 0, json!(own).to_string().as_bytes()));
+                let _ = self.backend.cluster(ClusterOrder::Show).await;
+            }
+            sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    /// The problems that the other members have reported lately.
+    pub(crate) fn reported(&self) -> Vec<Condition> {
+        let mut reports = lock(&self.reports);
+        reports.retain(|_, (at, _)| at.elapsed() < REPORT_LIFETIME);
+        reports
+            .values()
+            .flat_map(|(_, problems)| problems.clone())
+            .collect()
+    }
+
+    /// Sends a request to a member and waits for the reply. `None` selects this node.
+    pub async fn ask<T: DeserializeOwned>(
+        &self,
+        node: Option<NodeId>,
+        question: Question,
+    ) -> Result<T, ApiError> {
+        let answer = match node.filter(|node| *node != self.backend.shared.config.load().node.id) {
+            // Run it on the node's own runtime, so that it completes even if the client disconnects.
+            None => self
+                .runtime
+                .spawn(answer(self.backend.clone(), question))
+                .await
+                .map_err(internal)??,
+            Some(node) => self.ask_other(node, &question).await?,
+        };
+        serde_json::from_value(answer).map_err(internal)
+    }
+
+    /// The lines of a LAC with the highest loss, and then the highest latency.
+    pub async fn worst_lines(self: &Arc<Self>, lac: &str) -> Result<Vec<WorstLine>, ApiError> {
+        let NodeBackend { shared, process, .. } = &*self.backend;
+        let question = Question::WorstLines { lac: lac.to_owned() };
+        let mut others = JoinSet::new();
+        for node in shared
+            .members
+            .iter()
+            .flat_map(|members| members.peers().connected())
+        {
+            let (all, question) = (self.clone(), question.clone());
+            others.spawn(async move { all.ask::<Vec<quality::RankedLine>>(Some(node), question).await });
+        }
+        let mut named: Vec<quality::RankedLine> = self.ask(None, question).await?;
+        named.extend(others.join_all().await.into_iter().flatten().flatten());
+        Ok(quality::worst(shared, &process.quality, named).await)
+    }
+
+    async fn ask_other(&self, node: NodeId, question: &Question) -> Result<Value, ApiError> {
+        let shared = &self.backend.shared;
+        let members = shared
+            .members
+            .as_ref()
+            .filter(|_| shared.config.load().has_member(node));
+        let members = members
+            .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
+        let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(PIECES_MAX));
+        lock(&self.open).retain(|_, sender| !sender.is_closed());
+        lock(&self.open).insert(number, sender);
+        let order = message(QUESTION, number, json!(question).to_string().as_bytes());
+        let answer = async {
+            members.peers().send(node, Frame::Order(order)).then_some(())?;
+            let mut bytes = Vec::new();
+            loop {
+                let (is_last, piece) = pieces.recv().await?;
+                bytes.extend(piece);
+                if is_last {
+                    return serde_json::from_slice(&bytes).ok();
+                }
+            }
+        };
+        let time = match question {
+            Question::Status { .. }
+            | Question::WorstLines { .. }
+            | Question::Finalization
+            | Question::SharedNetworks
+            | Question::ClearSharedNetwork(_) => QUERY_TIMEOUT,
+            Question::Reload { .. } | Question::Shutdown { .. } => COMMAND_TIMEOUT,
+        };
+        timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
+            let text =
+                format!("node {node} did not answer; it is down, is starting, or runs an older release");
+            Err(ApiError::new(ErrorCode::Unavailable, text))
+        })
+    }
+
+    /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
+    fn take_question(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
+        let (turn, backend) = (
+            self.answering.clone().try_acquire_owned().ok()?,
+            self.backend.clone(),
+        );
+        let question = serde_json::from_slice(question).map_err(internal);
+        self.runtime.spawn(async move {
+            if let Ok(Question::Reload { operator } | Question::Shutdown { operator, .. }) = &question {
+                let operator = Escaped(operator.as_bytes());
+                tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
+            }
+            let answer = json!(async { answer(backend.clone(), question?).await }.await).to_string();
+            let mut pieces = answer.as_bytes().chunks(PIECE_BYTES).peekable();
+            while let Some((piece, members)) = pieces.next().zip(backend.shared.members.as_ref()) {
+                let kind = if pieces.peek().is_some() { ANSWER_PIECE } else { ANSWER_END };
+                members.peers().send(from, Frame::Order(message(kind, number, piece)));
+            }
+            drop(turn);
+        });
+        Some(())
+    }
+}
+
+impl Listener for AllMembers {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let Some(([kind, number @ ..], body)) = message.split_first_chunk::<9>() else {
+            return;
+        };
+        let number = u64::from_be_bytes(*number);
+        match *kind {
+            PROBLEMS => {
+                let problems = serde_json::from_slice(body).unwrap_or_default();
+                lock(&self.reports).insert(from, (Instant::now(), problems));
+            }
+            QUESTION if self.take_question(from, number, body).is_none() => {
+                self.backend.shared.metrics.count(Counter::OrdersDropped);
+            }
+            ANSWER_PIECE | ANSWER_END => {
+                // The client may have stopped waiting.
+                let waiting = lock(&self.open).get(&number).cloned();
+                let _ = waiting.map(|waiting| waiting.try_send((*kind == ANSWER_END, body.to_vec())));
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn answer(backend: Arc<NodeBackend>, question: Question) -> Result<Value, ApiError> {
+    match question {
+        Question::Status { counters } => Ok(json!(backend.status(counters).await?)),
+        Question::WorstLines { lac } => Ok(json!(
+            why::blocking(move || quality::worst_here(&backend.shared, &lac)).await?
+        )),
+        Question::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
+        Question::SharedNetworks => Ok(json!(netmasks::withheld(&backend.shared))),
+        Question::ClearSharedNetwork(network) => {
+            netmasks::clear_here(&backend, network);
+            Ok(Value::Null)
+        }
+        Question::Reload { .. } => Ok(json!(backend.reload().await?)),
+        Question::Shutdown {
+            disconnect, in_turn, ..
+        } => {
+            if in_turn && backend.shared.members.is_some() {
+                let node = backend.shared.config.load().node.id;
+                backend.cluster(ClusterOrder::TakeTurn { node }).await?;
+            }
+            tokio::spawn(async move {
+                sleep(SHUTDOWN_DELAY).await;
+                // The only error is that the node is stopping already.
+                let _ = backend.shutdown(disconnect).await;
+            });
+            Ok(Value::Null)
+        }
+    }
+}
+
+fn message(kind: u8, number: u64, body: &[u8]) -> Vec<u8> {
+    Topic::Management.encode(&[&[kind], &number.to_be_bytes()[..], body].concat())
+}
+
+fn internal(error: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::Internal, error.to_string())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

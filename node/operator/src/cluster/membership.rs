@@ -1,0 +1,241 @@
+//! `holdfast cluster add` and `remove`: the leader changes the Raft membership, one node at a time.
+//!
+//! A new node receives the whole table before it becomes a voter, so that no commit waits for it. A node hands over all
+//! its tunnel groups before it is removed. An interrupted command can be repeated, and resumes where it stopped.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_cluster::replica::{self, MemberChange, MembersError};
+use holdfast_cluster::ways::Extent;
+use holdfast_cluster::{NodeId, Replica};
+use holdfast_control::actors::context::Shared;
+use holdfast_management::api::{ApiError, ClusterOrder, ErrorCode};
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::leader_commands::Outcome;
+use holdfast_runtime::members::placement::check_removal;
+use holdfast_runtime::table::TableHandle;
+use tokio::time::{Instant, sleep};
+
+use super::commands::move_groups;
+
+const LOG_TARGET: &str = "holdfast::operator::membership";
+
+/// The time limit for one membership change, even if the client would wait longer.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// How long to wait for a new member to confirm that it reaches the LACs and the core.
+const FIRST_LOOKS: Duration = Duration::from_secs(3);
+
+/// How often to check whether a change has taken effect.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// How long a node waits for another node to take over the leadership.
+const HANDOVER: Duration = Duration::from_secs(1);
+
+/// Adds a member, first as a learner and then as a voter. Makes no more changes after `given_up`, the
+/// client's deadline.
+pub async fn add(
+    shared: &Shared,
+    members: &Members,
+    node: NodeId,
+    given_up: Instant,
+) -> Result<(), ApiError> {
+    if members.group().voters.contains(&node) {
+        return Err(ApiError::new(
+            ErrorCode::NotAllowed,
+            format!("node {node} is already a member"),
+        ));
+    }
+    must_be_there(shared, members, node)?;
+    must_know_the_table(shared, members, node).await?;
+    let until = given_up.min(Instant::now() + PATIENCE);
+    change(shared, members, MemberChange::Learner(node), until, |group| {
+        group.contains(node)
+    })
+    .await?;
+    while !has_caught_up(&shared.table, node).await {
+        if Instant::now() > until {
+            let text = format!(
+                "node {node} is still receiving the session table and is not a voter yet; check \"holdfast \
+                 cluster status\" and run the command again"
+            );
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
+        sleep(LOOK).await;
+    }
+    change(shared, members, MemberChange::Voter(node), until, |group| {
+        group.voters.contains(&node)
+    })
+    .await?;
+    // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
+    // unresponsive or has no routes, `cluster status` shows that.
+    while !members.is_alive(node) && Instant::now() < until {
+        sleep(LOOK).await;
+    }
+    let until = until.min(Instant::now() + FIRST_LOOKS);
+    while members.ways(node).surely() != Extent::Whole && Instant::now() < until {
+        sleep(LOOK).await;
+    }
+    Ok(())
+}
+
+/// Moves a member's groups away, then removes it. To remove this node, it transfers the leadership instead,
+/// so that the new leader can do it. `given_up` is the client's deadline, as in [`add`].
+pub async fn remove(
+    shared: &Shared,
+    members: &Members,
+    node: NodeId,
+    given_up: Instant,
+) -> Result<Outcome, ApiError> {
+    let group = members.group();
+    if !group.contains(node) {
+        let text = format!("node {node} is not a member");
+        return Err(ApiError::new(ErrorCode::NotFound, text));
+    }
+    must_leave_a_quorum(members, &group, node)?;
+    let moved = move_groups(shared, members, ClusterOrder::Remove { node }).await?;
+    if node == shared.config.load().node.id {
+        return match hand_over(shared).await {
+            Some(_) => Ok(Outcome::HandedOver { groups_moved: moved }),
+            None => Err(ApiError::new(
+                ErrorCode::NotAllowed,
+                "cannot remove the leader: its tunnel groups were handed over, but no other node took over \
+                 the leadership; try again",
+            )),
+        };
+    }
+    let until = given_up.min(Instant::now() + PATIENCE);
+    change(shared, members, MemberChange::Remove(node), until, |group| {
+        !group.contains(node)
+    })
+    .await?;
+    Ok(Outcome::Done { groups_moved: moved })
+}
+
+/// If this node is the leader, transfers the leadership to the voter with the most complete log. Returns the
+/// new leader if the transfer succeeded.
+pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
+    let (table, members) = (&shared.table, shared.members.as_ref());
+    let avoid = members
+        .map(|members| members.unwilling_leaders())
+        .unwrap_or_default();
+    let until = Instant::now() + HANDOVER;
+    if !table.published().leads() {
+        return None;
+    }
+    while table.published().leads() {
+        if Instant::now() > until || table.published().stopped() {
+            tracing::warn!(target: LOG_TARGET, "the leadership transfer timed out; the other members must elect a new leader");
+            return None;
+        }
+        // Retry if no voter took over: a transfer attempt expires after 200 ms.
+        let avoid = avoid.clone();
+        let asked = table.steer(move |replica| {
+            let willing = replica.pass_leadership_on(&avoid);
+            willing.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
+        });
+        if asked.await.flatten().is_none() {
+            tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
+            return None;
+        }
+        let attempt = Instant::now() + HANDOVER / 4;
+        while table.published().leads() && Instant::now() < attempt {
+            sleep(LOOK).await;
+        }
+    }
+    // This node is a follower now, but may not have learned the new leader's ID yet.
+    while table.published().status().leader_id == NodeId::NONE && Instant::now() < until {
+        sleep(LOOK).await;
+    }
+    Some(table.published().status().leader_id).filter(|leader| *leader != NodeId::NONE)
+}
+
+fn must_be_there(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
+    let config = shared.config.load();
+    if !config.has_member(node) {
+        let text = format!(
+            "no [[member]] has the ID {node}: add it to the configuration file of every member, run \
+             \"holdfast reload\" on each, then run this command again"
+        );
+        return Err(ApiError::new(ErrorCode::NotFound, text));
+    }
+    if !members.peers().connected().contains(&node) {
+        let text = format!("node {node} is unreachable: start it with [cluster] join = true");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    let grave = members.agreements().differences(node);
+    match grave.iter().find(|difference| difference.is_grave()) {
+        Some(difference) => Err(ApiError::new(ErrorCode::NotAllowed, difference.text(node))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the node does not support the table's version. That version never decreases, so the node would
+/// stop at the first log entry.
+async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
+    let peers = members.peers().status();
+    let peer = peers.iter().find(|peer| peer.member.id == node);
+    let knows = peer
+        .and_then(|peer| peer.hello.as_ref())
+        .map(|hello| hello.newest_version);
+    let needed = shared.table.ask_soon(|table| table.version()).await;
+    match (knows, needed) {
+        (Some(knows), Some(needed)) if knows < needed => Err(ApiError::new(
+            ErrorCode::NotAllowed,
+            format!(
+                "the cluster uses version {needed} of the session table, but node {node} supports only \
+                 versions up to {knows}: upgrade that node to a release that supports version {needed}"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Fails unless more than half of the remaining voters are alive. Otherwise nothing could be committed after
+/// the removal.
+fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId) -> Result<(), ApiError> {
+    let Err((alive, all)) = check_removal(&group.voters, node, |voter| members.is_alive(voter)) else {
+        return Ok(());
+    };
+    let text = format!(
+        "without node {node}, only {alive} of {all} members would be up, which is not a quorum: start the \
+         other members first"
+    );
+    Err(ApiError::new(ErrorCode::NotAllowed, text))
+}
+
+/// Proposes a membership change until `done` returns true. Retries while another change is in progress.
+async fn change(
+    shared: &Shared,
+    members: &Members,
+    change: MemberChange,
+    until: Instant,
+    done: impl Fn(&replica::Members) -> bool,
+) -> Result<(), ApiError> {
+    while !done(&members.group()) {
+        if Instant::now() > until {
+            let text = "the membership change timed out; check \"holdfast cluster status\" and run the \
+                 command again";
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
+        let proposed = shared
+            .table
+            .steer(move |replica| replica.propose_members(&[change]))
+            .await;
+        match proposed {
+            Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(LOOK).await,
+            Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
+            None => {
+                let text = "the session table is not responding; try again";
+                return Err(ApiError::new(ErrorCode::Unavailable, text));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn has_caught_up(table: &TableHandle, node: NodeId) -> bool {
+    let caught_up = move |replica: &mut Replica| replica.has_caught_up(node);
+    table.steer(caught_up).await == Some(true)
+}

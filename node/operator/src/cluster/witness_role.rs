@@ -1,0 +1,80 @@
+//! Follows changes of this node's configured role. A node that becomes a witness hands over its tunnels, and a node
+//! that stops being a witness takes its share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_control::actors::context::Shared;
+use holdfast_management::api::ClusterOrder;
+use holdfast_runtime::members::Members;
+use tokio::time::{Instant, sleep};
+
+use super::commands::move_groups;
+use super::rolling_restart;
+
+const LOG_TARGET: &str = "holdfast::operator::role";
+
+/// How often the role and the owned groups are checked. A node that has not seen the new role yet may hand
+/// groups back.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long to wait for the members' configuration files to agree. A platform can take two minutes to update
+/// them all.
+const AGREEMENT: Duration = Duration::from_secs(180);
+/// The delay after a failed handover.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Applies role changes for as long as the node runs. Spawn it as a task.
+pub async fn follow(shared: Arc<Shared>) {
+    let Some(members) = &shared.members else { return };
+    let node = shared.config.load().node.id;
+    let mut was_witness = members.is_witness(node);
+    let mut said = String::new();
+    loop {
+        sleep(LOOK).await;
+        let is_witness = members.is_witness(node);
+        if was_witness != is_witness {
+            await_agreement(members).await;
+        }
+        if std::mem::replace(&mut was_witness, is_witness) && !is_witness {
+            rolling_restart::expect_share(&shared.config.load().node.data_dir);
+            rolling_restart::take_share(&shared, members).await;
+        }
+        if !is_witness || shared.table.published().own_groups().next().is_none() {
+            continue;
+        }
+        match move_groups(&shared, members, ClusterOrder::Drain { node }).await {
+            Ok(groups) => {
+                said.clear();
+                tracing::info!(
+                    target: LOG_TARGET,
+                    groups,
+                    "this node has become a witness and has handed over its tunnels"
+                );
+            }
+            Err(error) => {
+                let text = error.to_string();
+                if text != said {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        "this node is a witness but cannot hand over its tunnels, so it still serves them: \
+                         {text}"
+                    );
+                }
+                said = text;
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Waits until the other members have the same `[[member]]` sections. A member with outdated roles would move
+/// the tunnels back, or to the wrong node. The wait is limited, because an older release applies the change
+/// only at its next start.
+async fn await_agreement(members: &Members) {
+    let until = Instant::now() + AGREEMENT;
+    let differs = |node: &NodeId| members.agreements().has_other_members(*node);
+    while members.alive().iter().any(differs) && Instant::now() < until {
+        sleep(LOOK).await;
+    }
+}

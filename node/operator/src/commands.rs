@@ -1,0 +1,6 @@
+//! Commands from operators and RADIUS servers that change sessions or the node's settings.
+
+pub mod coa;
+pub(super) mod disconnect;
+pub mod netmasks;
+pub(super) mod reload;

@@ -1,0 +1,279 @@
+//! Reloads the configuration: applies the settings that can change at run time, and reports what changed and what needs
+//! a restart.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use holdfast_aaa::address_conflict::SameUser;
+use holdfast_aaa::filters::Scope;
+use holdfast_aaa::radius::client::Settings;
+use holdfast_aaa::{Filters, LocalUsers, Policies};
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::SessionRow;
+use holdfast_config::{Config, MemberConfig, Reload};
+use holdfast_control::actors::context::Shared;
+use holdfast_control::engine::admission_limits;
+use holdfast_io::xdp;
+use holdfast_management::api::ReloadReport;
+use holdfast_monitoring::watchers::version_check;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
+use holdfast_telemetry::logging::{Escaped, LogControl};
+use holdfast_telemetry::metrics::Counter;
+
+const LOG_TARGET: &str = "holdfast::operator::reload";
+
+/// Applies a reloaded configuration. Established sessions keep their settings. Users, secrets and limits
+/// apply from their next use.
+///
+/// # Errors
+/// The file's member list conflicts with the running cluster, or the file removes a filter that is in use.
+/// Nothing has changed in that case.
+pub fn apply(
+    shared: &Shared,
+    filters: &ArcSwap<Filters>,
+    log: &LogControl,
+    file: &Config,
+) -> Result<ReloadReport, String> {
+    let Reload {
+        config,
+        mut applied,
+        mut needs_restart,
+    } = Reload::between(&shared.config.load(), file);
+    if let Some(members) = &shared.members {
+        let own = config.node.id;
+        let group = members.group();
+        let stays = |node| !config.is_automatic() && group.contains(node) && !members.is_removed(own);
+        if let Some(why) = contradiction(own, &shared.config.load().members, &config.members, stays) {
+            return Err(why);
+        }
+    }
+    if let Some(why) = filter_in_use(shared, &config) {
+        return Err(why);
+    }
+    let room = shared.dataplane.fast().map(|fast| fast.capacity());
+    if let Some(room) = room.filter(|room| *room < xdp::capacity(&config)) {
+        needs_restart.push(format!(
+            "l2tp.max_sessions: the limit applies now, but the fast path holds {} sessions until a restart",
+            room.sessions()
+        ));
+    }
+    let networks = PoolNetworks::of(&config);
+    if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
+        // Nothing is applied yet, so the next reload finds the same difference.
+        return Err(
+            "pool: the session table is too busy to update the routed networks; reload again".to_owned(),
+        );
+    }
+    configure_pools(shared, &config);
+    {
+        let mut admission = shared
+            .engine
+            .gate
+            .admission
+            .lock()
+            .expect("nothing panics with the admission locked");
+        admission.set_limits(admission_limits(&config));
+    }
+    if let Err(error) = log.set_level(&config.log.level) {
+        tracing::warn!(target: LOG_TARGET, %error, "cannot change the log level");
+    }
+    shared.radius.configure(Settings::of(&config));
+    let policies = Policies::of(&config);
+    shared.engine.subscribers.unknown_names().forget_known(&policies);
+    shared
+        .engine
+        .subscribers
+        .attribute_counts()
+        .forget_ignored(&config.aaa.attributes);
+    shared.engine.subscribers.policies.store(Arc::new(policies));
+    let new = Arc::new(Filters::new(&config.filters, &filters.load()));
+    filters.store(new.clone());
+    if !shared.table.set_filters(new) {
+        needs_restart
+            .push("filter: the session table is too busy to apply the filters; reload again".to_owned());
+    }
+    shared
+        .engine
+        .subscribers
+        .users
+        .store(Arc::new(LocalUsers::of(&config)));
+    if let Some(members) = &shared.members {
+        members.reconfigure(&config);
+        match renew_certificate(members, &config) {
+            Some(Ok(text)) => applied.push(text),
+            Some(Err(text)) => needs_restart.push(text),
+            None => {}
+        }
+    }
+    version_check::warn(shared, &config);
+    shared.ipsec.configure(&config);
+    shared.config.store(Arc::new(config));
+    shared.engine.subscribers.link_configs.clear();
+    shared.engine.publish_limits();
+    shared.metrics.count(Counter::Reloads);
+    let report = ReloadReport {
+        applied,
+        needs_restart,
+        warnings: file.warnings(),
+    };
+    log_report(&report);
+    Ok(report)
+}
+
+fn configure_pools(shared: &Shared, config: &Config) {
+    let subscribers = &shared.engine.subscribers;
+    let mut pools = subscribers
+        .pools
+        .lock()
+        .expect("nothing panics with the pools locked");
+    pools.configure(&config.pools, &config.users);
+    pools.set_same_user(SameUser::of(config));
+    drop(pools);
+    let mut prefixes = subscribers
+        .prefixes
+        .lock()
+        .expect("nothing panics with the prefixes locked");
+    prefixes.configure(&config.pools, &config.users);
+    prefixes.set_same_user(SameUser::of(config));
+}
+
+/// Loads the node's certificate again. Returns a message for the reload report if it has changed or cannot be
+/// used.
+fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String, String>> {
+    match members.peers().renew(config.cluster.as_ref()?) {
+        Ok(true) => Some(Ok(
+            "cluster.certificate: renewed; new connections use it, and existing connections stay open if \
+             the peer's certificate is still accepted"
+                .to_owned(),
+        )),
+        Ok(false) => None,
+        Err(text) => Some(Err(format!(
+            "cluster.certificate: the previous certificate stays in use: {text}"
+        ))),
+    }
+}
+
+fn log_report(report: &ReloadReport) {
+    for change in &report.applied {
+        tracing::info!(target: LOG_TARGET, "reload: {change}");
+    }
+    for change in &report.needs_restart {
+        tracing::warn!(target: LOG_TARGET, "reload: needs a restart: {change}");
+    }
+    if report.applied.is_empty() && report.needs_restart.is_empty() {
+        tracing::info!(target: LOG_TARGET, "reload: nothing has changed");
+    }
+    for warning in &report.warnings {
+        tracing::warn!(target: LOG_TARGET, "reload: {warning}");
+    }
+}
+
+/// Returns an error message if `config` removes a filter that sessions still use. All traffic of those
+/// sessions would be dropped.
+fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
+    let running = shared.config.load();
+    let known: HashSet<&str> = running
+        .filters
+        .iter()
+        .map(|filter| filter.name.as_str())
+        .collect();
+    let mut gone = known.clone();
+    for filter in &config.filters {
+        gone.remove(filter.name.as_str());
+    }
+    if gone.is_empty() {
+        return None;
+    }
+    let gone_of = |row: &SessionRow| {
+        let service = row.ppp.as_ref()?.service.as_ref()?;
+        let mut names = service
+            .filters
+            .iter()
+            .filter_map(|name| Scope::resolve(name, |name| known.contains(name)));
+        names
+            .find(|(name, _)| gone.contains(name))
+            .map(|(name, _)| name.to_owned())
+    };
+    let (_, row) = shared
+        .directory
+        .select(1, |_, facts| gone_of(&facts.row).is_some())
+        .pop()?;
+    let name = gone_of(&row)?;
+    Some(format!(
+        "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
+         \"{}\": keep the filter until no session uses it (rules = [] permits everything)",
+        Escaped(row.user().unwrap_or_default())
+    ))
+}
+
+/// Returns an error message if the new member list is invalid. `own` is this node. A node for which `stays`
+/// is true is still in the Raft group, and must stay in the list.
+fn contradiction(
+    own: NodeId,
+    running: &[MemberConfig],
+    members: &[MemberConfig],
+    stays: impl Fn(NodeId) -> bool,
+) -> Option<String> {
+    let is_listed = |id: NodeId| members.iter().any(|member| member.id == id);
+    let missing = running
+        .iter()
+        .find(|member| !is_listed(member.id) && stays(member.id));
+    if let Some(MemberConfig { id, address, .. }) = missing {
+        return Some(format!(
+            "member: the file has no [[member]] with id = {id} ({address}), but node {id} is still a member \
+             of the cluster: restore the section, or run \"holdfast cluster remove {id}\" first"
+        ));
+    }
+    // The addresses in the file are distinct, but this node keeps its old address until it restarts.
+    let of_own = &members.iter().find(|member| member.id == own)?.address;
+    let taken = members
+        .iter()
+        .find(|member| member.id != own && member.address == *of_own)?;
+    Some(format!(
+        "member: {of_own} is this node's address until this node restarts, so node {} cannot use it yet",
+        taken.id
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::MemberAddress;
+
+    use super::*;
+
+    fn member(id: u64, host: u8) -> MemberConfig {
+        MemberConfig {
+            id: NodeId::new(id),
+            address: MemberAddress::At(([10, 0, 0, host], 1710).into()),
+            witness: false,
+        }
+    }
+
+    #[test]
+    fn who_belongs_to_the_cluster_stays_in_the_list() {
+        let running = [member(1, 1), member(2, 2), member(3, 3)];
+        let mistyped = [member(1, 1), member(2, 2), member(33, 3)];
+        let why = contradiction(NodeId::new(1), &running, &mistyped, |id| id.get() <= 3).expect("a mistake");
+        assert!(why.contains("no [[member]] with id = 3 (10.0.0.3:1710)"), "{why}");
+        assert!(why.contains("holdfast cluster remove 3"), "{why}");
+        assert_eq!(
+            contradiction(NodeId::new(1), &running, &mistyped, |id| id.get() < 3),
+            None
+        );
+        let grown = [member(1, 1), member(2, 2), member(3, 9), member(4, 4)];
+        assert_eq!(
+            contradiction(NodeId::new(1), &running, &grown, |id| id.get() <= 3),
+            None
+        );
+    }
+
+    #[test]
+    fn nobody_takes_an_address_that_this_node_has() {
+        let running = [member(1, 1), member(2, 2)];
+        let swapped = [member(1, 1), member(2, 1)];
+        let why = contradiction(NodeId::new(1), &running, &swapped, |_| true).expect("a mistake");
+        assert!(why.contains("10.0.0.1:1710 is this node's address"), "{why}");
+    }
+}

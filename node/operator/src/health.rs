@@ -1,0 +1,149 @@
+//! Supplies the content of the HTTP endpoints for liveness, readiness and metrics.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_lns::tunnel::CallRefusal;
+use holdfast_monitoring::http::Pages;
+use holdfast_monitoring::watchers::frozen;
+use holdfast_monitoring::watchers::readiness::Hindrance;
+use tokio::time::{Instant, timeout};
+
+use super::backend::Process;
+use super::prometheus;
+
+/// The table's thread normally replies within milliseconds. If it takes longer than this, the node is not
+/// ready. Health probes usually time out after one second.
+const SERVING: Duration = Duration::from_millis(700);
+
+/// Answers the liveness, readiness and metrics requests for this node.
+#[derive(Debug)]
+pub struct Watched {
+    shared: Arc<Shared>,
+    process: Arc<Process>,
+    /// Since when the table's thread has not answered.
+    hangs_since: Mutex<Option<Instant>>,
+}
+
+impl Watched {
+    pub fn new(shared: Arc<Shared>, process: Arc<Process>) -> Self {
+        Self {
+            shared,
+            process,
+            hangs_since: Mutex::default(),
+        }
+    }
+
+    /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
+    async fn table_hangs(&self) -> Option<Duration> {
+        let asked = timeout(SERVING, self.shared.table.peek(|_| ())).await;
+        let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
+        *since = match asked {
+            Ok(Some(())) => None,
+            _ => since.or_else(|| Instant::now().checked_sub(SERVING)),
+        };
+        since.map(|since| since.elapsed())
+    }
+
+    /// Returns the name of a stalled thread and the duration of the stall, if there is one.
+    fn late_thread(&self) -> Option<(String, Duration)> {
+        self.process.pulses.late(clock::since_boot())
+    }
+
+    /// Returns the reasons why this node accepts no calls although its table is working.
+    fn refuses(&self) -> Vec<String> {
+        let (shared, node) = (&self.shared, self.shared.config.load().node.id);
+        let published = shared.table.published();
+        let members = shared.members.as_ref();
+        if members.is_some_and(|members| members.is_witness(node)) {
+            // A witness serves no subscribers, so it is ready if it can vote.
+            let votes = |one: &Hindrance| matches!(one, Hindrance::Isolated | Hindrance::NoQuorum);
+            let hindrances = self.process.hindrances(shared).into_iter().filter(votes);
+            return hindrances.map(|one| one.text()).collect();
+        }
+        let hindrances = self.process.hindrances(shared);
+        let is_drained = members.is_some() && published.own_groups().next().is_none();
+        let own = [
+            (
+                !published.caught_up(),
+                "this node has not caught up with the session table yet",
+            ),
+            (
+                members.is_some_and(|members| members.is_removed(node)),
+                "this node was removed from the cluster",
+            ),
+            (
+                is_drained,
+                "this node owns no tunnel groups: it was drained or has just started; run \"holdfast \
+                 cluster rebalance\" to give it its share",
+            ),
+        ];
+        let own = own.into_iter().filter(|(is_so, _)| *is_so).map(|(_, text)| text);
+        shared
+            .engine
+            .all_calls_refused()
+            .map(refusal)
+            .chain(own)
+            .map(str::to_owned)
+            .chain(hindrances.iter().map(Hindrance::text))
+            .collect()
+    }
+}
+
+impl Pages for Watched {
+    async fn unwell(&self) -> Vec<String> {
+        let thread = self.process.pulses.dead(clock::since_boot());
+        thread.map(late).into_iter().collect()
+    }
+
+    async fn unready(&self) -> Vec<String> {
+        if let Some(failure) = self.shared.table.published().frozen() {
+            return vec![frozen::text(failure)];
+        }
+        match self.table_hangs().await {
+            Some(hangs) => vec![hanging(hangs)],
+            None => self
+                .late_thread()
+                .map(late)
+                .into_iter()
+                .chain(self.refuses())
+                .collect(),
+        }
+    }
+
+    async fn metrics(&self) -> String {
+        let is_ready = self.unready().await.is_empty();
+        prometheus::text(&self.shared, &self.process, is_ready).await
+    }
+}
+
+const fn refusal(why: CallRefusal) -> &'static str {
+    match why {
+        CallRefusal::ShuttingDown => "this node is shutting down",
+        CallRefusal::NoTun => "this node has no TUN interface, so it refuses calls; see \"holdfast status\"",
+        CallRefusal::NodeSessions => "the session limit is reached: raise [l2tp] max_sessions and reload",
+        CallRefusal::DiskFull => {
+            "the disk of the data directory is full, so this node refuses calls; free some space"
+        }
+        CallRefusal::NotAllowed | CallRefusal::OutgoingCallsOff | CallRefusal::NumberNotAllowed => {
+            "a LAC is not allowed"
+        }
+        CallRefusal::ProfileSessions | CallRefusal::TunnelSessions | CallRefusal::NoSessionId => {
+            "a LAC has reached one of its limits"
+        }
+    }
+}
+
+fn late((thread, silent): (String, Duration)) -> String {
+    let seconds = silent.as_secs_f32();
+    format!(
+        "thread {thread} has not run for {seconds:.1} s: check the host for CPU starvation or a stalled disk"
+    )
+}
+
+fn hanging(hangs: Duration) -> String {
+    let seconds = hangs.as_secs_f32();
+    format!("the session table has not responded for {seconds:.1} s: check for a stalled disk")
+}

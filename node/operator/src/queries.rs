@@ -1,0 +1,18 @@
+//! Read-only queries about sessions, subscribers, sites and the node.
+
+pub(super) mod address_history;
+pub mod conditions;
+pub(super) mod counters;
+pub(super) mod diagnosis;
+pub(super) mod fast_path;
+pub(super) mod ipsec;
+pub mod local_diagnosis;
+pub(super) mod pseudowires;
+pub(super) mod quality;
+pub(super) mod search;
+pub(super) mod session_info;
+pub(super) mod sites;
+pub(super) mod subscribers;
+pub mod trace;
+pub mod web_queries;
+pub(super) mod why;

@@ -1,0 +1,173 @@
+//! `holdfast why ADDRESS --at TIME`: which subscriber had an address at a time.
+
+use std::net::IpAddr;
+
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::{HolderReport, Tenure};
+use holdfast_monitoring::history::{Reader, Record};
+use holdfast_telemetry::names;
+use ipnet::IpNet;
+
+/// The maximum number of sessions reported for one point in time.
+const HOLDERS_MAX: usize = 100;
+
+/// Collects the sessions that had the address before, at and after the requested time.
+#[derive(Debug)]
+struct Search {
+    address: IpAddr,
+    report: HolderReport,
+    /// The longest matching prefix length among the holders found so far. Only the longest match receives the
+    /// packets.
+    longest: u8,
+}
+
+/// Searches the current sessions and the history. Blocks.
+pub fn find(
+    shared: &Shared,
+    history: &Reader,
+    address: IpAddr,
+    at_unix_s: u64,
+) -> std::io::Result<HolderReport> {
+    let (published, now) = (shared.table.published(), clock::unix());
+    let mut search = Search::new(address.to_canonical(), at_unix_s, now.as_secs());
+    for ((tunnel, _), row) in shared
+        .directory
+        .select(usize::MAX, |_, facts| facts.row.is_open())
+    {
+        let row = shared.directory.netmasks().effective(&row);
+        let mut record = Record::of_session(&row, None, published.table_ms(), published.elapsed_ms());
+        record.over_ms = now.as_millis() as u64;
+        if search.network(&record).is_some() {
+            record.lac = shared
+                .directory
+                .tunnel(tunnel)
+                .map_or_else(Vec::new, |lac| lac.host_name.to_vec());
+            search.add(&record, true);
+        }
+    }
+    history.each(|record| {
+        search.report.since_unix_s = Some(record.over_ms / 1_000);
+        search.add(record, false);
+    })?;
+    Ok(search.report)
+}
+
+impl Search {
+    fn new(address: IpAddr, at_unix_s: u64, now_unix_s: u64) -> Self {
+        let report = HolderReport {
+            now_unix_s,
+            at_unix_s,
+            ..HolderReport::default()
+        };
+        Self {
+            address,
+            report,
+            longest: 0,
+        }
+    }
+
+    fn network(&self, record: &Record) -> Option<IpNet> {
+        let containing = record
+            .networks()
+            .filter(|network| network.contains(&self.address));
+        containing
+            .max_by_key(IpNet::prefix_len)
+            .filter(|_| record.was_online())
+    }
+
+    fn add(&mut self, record: &Record, is_online: bool) {
+        let Some(network) = self.network(record) else {
+            return;
+        };
+        let (tenure, report) = (tenure(record, network, is_online), &mut self.report);
+        if tenure.from_unix_s > report.at_unix_s {
+            report.after = report
+                .after
+                .take()
+                .into_iter()
+                .chain([tenure])
+                .min_by_key(|it| it.from_unix_s);
+        } else if tenure.until_unix_s.is_some_and(|until| until < report.at_unix_s) {
+            report.before = report
+                .before
+                .take()
+                .into_iter()
+                .chain([tenure])
+                .max_by_key(|it| it.until_unix_s);
+        } else if network.prefix_len() >= self.longest {
+            if std::mem::replace(&mut self.longest, network.prefix_len()) < self.longest {
+                report.holders.clear();
+            }
+            // A session that ends during the search is found twice.
+            let is_new = report
+                .holders
+                .iter()
+                .all(|it| it.acct_session_id != tenure.acct_session_id);
+            report
+                .holders
+                .extend((is_new && report.holders.len() < HOLDERS_MAX).then_some(tenure));
+        }
+    }
+}
+
+fn tenure(record: &Record, network: IpNet, is_online: bool) -> Tenure {
+    Tenure {
+        user: names::text(&record.user),
+        site: record.site.clone(),
+        calling_number: names::text(&record.calling_number),
+        circuit_id: names::text(&record.circuit_id),
+        remote_id: names::text(&record.remote_id),
+        lac: names::text(&record.lac),
+        acct_session_id: record.session.clone(),
+        network: network.to_string(),
+        from_unix_s: record.over_ms.saturating_sub(record.online_ms) / 1_000,
+        until_unix_s: (!is_online).then_some(record.over_ms / 1_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(user: &str, network: &[u8], from_s: u64, until_s: u64) -> Record {
+        Record {
+            user: user.into(),
+            session: user.into(),
+            routes: vec![network.to_vec()],
+            online_ms: (until_s - from_s) * 1_000,
+            over_ms: until_s * 1_000,
+            lac_address: vec![10, 0, 0, 1],
+            ..Record::default()
+        }
+    }
+
+    #[test]
+    fn the_longest_prefix_at_that_time_has_the_address() {
+        let calls = [
+            call("last", &[10, 0, 0, 1, 32], 500, 600),
+            call("next", &[10, 0, 0, 1, 32], 400, 500),
+            call("network", &[10, 0, 0, 0, 24], 100, 350),
+            call("host", &[10, 0, 0, 1, 32], 200, 300),
+            call("refused", &[10, 0, 0, 1, 32], 250, 250),
+            call("neighbour", &[10, 0, 0, 2, 32], 0, 900),
+            call("first", &[10, 0, 0, 1, 32], 10, 20),
+        ];
+        let at = |at| {
+            let mut search = Search::new([10, 0, 0, 1].into(), at, 1_000);
+            calls.iter().for_each(|call| search.add(call, false));
+            let HolderReport {
+                holders,
+                before,
+                after,
+                ..
+            } = search.report;
+            [Vec::from_iter(before), holders, Vec::from_iter(after)]
+                .map(|all| Vec::from_iter(all.into_iter().map(|it| it.user)).join(" "))
+        };
+        assert_eq!(at(250), ["first", "host", "next"]);
+        assert_eq!(at(320), ["host", "network", "next"]);
+        assert_eq!(at(380), ["network", "", "next"]);
+        assert_eq!(at(500), ["network", "last next", ""]);
+    }
+}

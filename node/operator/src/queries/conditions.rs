@@ -1,0 +1,260 @@
+//! Collects the warnings (conditions) about this node and its LACs, sites, pools and RADIUS servers, and
+//! tracks when each began.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
+use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::{fitness, health, removed_members, ride_through};
+use holdfast_service::human;
+
+use super::{ipsec, pseudowires, sites};
+use crate::backend::{Process, pools, radius_status};
+use crate::cluster::status;
+use crate::recovery::{hold_down, promotion};
+
+/// The utilisation at which a pool is reported as nearly full.
+const POOL_FULL_PERCENT: u64 = 95;
+/// A LAC is reported at this loss percentage, if at least `LAC_LOSSY_LINES_MIN` lines and a tenth of all its
+/// lines are affected.
+const LAC_LOSS_PERCENT: f64 = 1.0;
+const LAC_LOSSY_LINES_MIN: u64 = 3;
+
+/// A set of problems that is always determined as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    Node,
+    Cluster,
+    Links,
+}
+
+/// When each current problem was first observed, in seconds since 1970.
+#[derive(Debug, Default)]
+pub struct Onsets(Mutex<BTreeMap<Scope, Observed>>);
+
+type Observed = BTreeMap<(u64, String, String), u64>;
+
+impl Onsets {
+    /// Sets the start time of each condition, and forgets the scope's conditions that have ended.
+    pub fn stamp(&self, scope: Scope, conditions: &mut [Condition]) {
+        self.stamp_at(clock::unix().as_secs(), scope, conditions);
+    }
+
+    fn stamp_at(&self, now_s: u64, scope: Scope, conditions: &mut [Condition]) {
+        let mut scopes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for condition in conditions.iter_mut() {
+            let known = scopes
+                .values()
+                .filter_map(|known| known.get(&condition.identity()));
+            condition.since_unix_s = known.min().copied().unwrap_or(now_s);
+        }
+        scopes.insert(
+            scope,
+            conditions
+                .iter()
+                .map(|it| (it.identity(), it.since_unix_s))
+                .collect(),
+        );
+    }
+}
+
+/// Returns the warning texts of `holdfast status`, and all conditions of this node.
+pub fn of_node(shared: &Shared, process: &Process) -> (Vec<String>, Vec<Condition>) {
+    let config = shared.config.load();
+    let mut all = warnings(shared, process);
+    let texts = all.iter().map(|it| it.text.clone()).collect();
+    all.extend(
+        shared
+            .members
+            .iter()
+            .flat_map(|members| status::of_certificate(&config, members)),
+    );
+    all.extend(of_radius(shared));
+    all.iter_mut().for_each(|it| it.node = config.node.id.get());
+    all.extend(of_pools(shared));
+    process.onsets.stamp(Scope::Node, &mut all);
+    (texts, all)
+}
+
+/// Returns warnings if no supervisor or watch process would detect that this process has exited or frozen.
+pub fn of_supervision(process: &Process) -> impl Iterator<Item = Condition> + use<> {
+    let unwatched = health::unwatched(&process.pulses).map(|text| Code::Unwatched.with(text));
+    let unsupervised = process.unsupervised().map(|text| Code::Unsupervised.with(text));
+    unsupervised.into_iter().chain(unwatched)
+}
+
+/// Returns the conditions of LACs, sites and pseudowires.
+pub fn of_links(
+    process: &Process,
+    lacs: &[LacInfo],
+    sites: &[SiteInfo],
+    wires: &[EthernetInfo],
+) -> Vec<Condition> {
+    let because = |reason: &str| match reason {
+        "" => String::new(),
+        reason => format!(": {reason}"),
+    };
+    let sites = sites.iter().filter(|site| !sites::is_reached(site)).map(|site| {
+        Code::SiteDown.about(
+            &site.name,
+            format!("site {} is down{}", site.name, because(&site.last_end)),
+        )
+    });
+    let wires = wires.iter().filter(|wire| !wire.is_up()).map(|wire| {
+        let text = format!("pseudowire {} is down{}", wire.name, because(&wire.reason));
+        Code::PseudowireDown.about(&wire.name, text)
+    });
+    let mut all: Vec<_> = lacs.iter().filter_map(of_lac).chain(sites).chain(wires).collect();
+    process.onsets.stamp(Scope::Links, &mut all);
+    all
+}
+
+fn of_lac(lac: &LacInfo) -> Option<Condition> {
+    let (loss, lossy) = (lac.loss_percent?, lac.lossy_lines?);
+    (loss >= LAC_LOSS_PERCENT && lossy >= LAC_LOSSY_LINES_MIN.max(lac.sessions / 10)).then(|| {
+        let text = format!(
+            "LAC {} has {} loss, and {lossy} of its {} lines are affected; check the link to this LAC, or ask the carrier",
+            lac.host_name,
+            human::percent(loss),
+            lac.sessions
+        );
+        Code::LacLoss.about(format_args!("{}@{}", lac.host_name, lac.address), text)
+    })
+}
+
+fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
+    let node = shared.config.load().node.id;
+    let each = |code: Code, texts: Vec<String>| texts.into_iter().map(move |text| code.with(text));
+    let when = |code: Code, text: Option<String>| text.map(|text| code.with(text));
+    let is_removed = shared
+        .members
+        .as_ref()
+        .is_some_and(|members| members.is_removed(node));
+    let is_full = shared.table.published().reserve_in_use();
+    let full = "the disk of the data directory is full: new calls are refused; free some space";
+    // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
+    let is_new = |one: &Hindrance| process.has_tun || *one != Hindrance::NoWayToCore;
+    let hindrances = process.hindrances(shared).into_iter().filter(is_new);
+    let hindrances = hindrances.filter(|one| !matches!(one, Hindrance::Unfit(_)));
+    (!process.has_tun)
+        .then(|| Code::NoTun.with(&process.tun_text))
+        .into_iter()
+        .chain(is_removed.then(|| Code::Removed.with(removed_members::removed_text(node))))
+        .chain(is_full.then(|| Code::DiskFull.with(full)))
+        .chain(when(Code::DiskLow, process.space.warning()))
+        .chain(ride_through::condition(shared))
+        .chain(hindrances.map(|one| one.condition()))
+        .chain(fitness::conditions(shared, node))
+        .chain(
+            shared
+                .members
+                .as_ref()
+                .and_then(|members| promotion::advice(node, members)),
+        )
+        .chain(hold_down::condition(shared))
+        .chain(process.checkpoint.missing_reports())
+        .chain(each(Code::Ipsec, ipsec::warnings(shared)))
+        .chain(when(
+            Code::NoIpTransport,
+            process.over_ip.warning(&shared.engine.config.load()),
+        ))
+        .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
+        .chain(each(Code::LineMeasurement, process.quality.warnings()))
+        .chain(of_supervision(process))
+        .chain(of_undecodable_rows(shared))
+        .chain(crate::commands::netmasks::condition(shared))
+        .chain(when(
+            Code::UnknownNames,
+            shared.engine.subscribers.unknown_names().warning(),
+        ))
+        .collect()
+}
+
+fn of_undecodable_rows(shared: &Shared) -> Option<Condition> {
+    let rows = shared.directory.undecodable().unserved() as u64;
+    (rows > 0).then(|| Code::UndecodableRows.with(format!(
+            "this node cannot decode {} of the session table, and does not serve the affected sessions; upgrade it \
+             if another member runs a newer release, or else disconnect the sessions that its log names",
+human::count(rows, "row"))))
+}
+
+fn of_radius(shared: &Shared) -> impl Iterator<Item = Condition> {
+    let servers = shared.radius.servers().into_iter().map(radius_status);
+    let down = servers.filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
+    down.map(|server| {
+        let text = format!(
+            "the RADIUS server {} does not answer {} requests; check the server, the route to it and the shared secret",
+            server.address, server.purpose
+        );
+        Code::RadiusDown.about(format_args!("{} {}", server.purpose, server.address), text)
+    })
+}
+
+fn of_pools(shared: &Shared) -> impl Iterator<Item = Condition> {
+    let (addresses, _, prefixes) = pools(shared);
+    let addresses = addresses.into_iter().filter(|pool| !pool.draining);
+    let addresses = addresses.map(|pool| (pool.name, "addresses", pool.in_use, pool.size));
+    let prefixes = prefixes.into_iter().map(|pool| {
+        let what = if pool.delegated {
+            "delegated prefixes"
+        } else {
+            "link prefixes"
+        };
+        (pool.pool, what, pool.in_use, pool.size)
+    });
+    addresses
+        .chain(prefixes)
+        .filter_map(|(name, what, in_use, size)| {
+            let text = format!(
+                "pool {name} has {in_use} of its {size} {what} in use; add a prefix to the pool and reload"
+            );
+            (size > 0 && in_use * 100 >= size.saturating_mul(POOL_FULL_PERCENT))
+                .then(|| Code::PoolNearlyFull.about(format_args!("{name} {what}"), text))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_keeps_its_start_while_its_text_changes_and_loses_it_when_it_ends() {
+        let onsets = Onsets::default();
+        let since = |now_s, scope, mut conditions: Vec<Condition>| {
+            onsets.stamp_at(now_s, scope, &mut conditions);
+            Vec::from_iter(conditions.iter().map(|it| it.since_unix_s))
+        };
+        let silent = |node: u8, text: &str| Code::MemberUnresponsive.about(node, text);
+        assert_eq!(since(10, Scope::Cluster, vec![silent(2, "one")]), [10]);
+        assert_eq!(since(20, Scope::Node, vec![]), [0; 0]);
+        assert_eq!(
+            since(30, Scope::Cluster, vec![silent(2, "other"), silent(3, "")]),
+            [10, 30]
+        );
+        assert_eq!(since(40, Scope::Cluster, vec![silent(3, "")]), [30]);
+        assert_eq!(since(50, Scope::Cluster, vec![silent(2, "one")]), [50]);
+    }
+
+    #[test]
+    fn a_few_bad_lines_are_not_a_problem_of_their_lac() {
+        let lac = |sessions, lossy, loss| LacInfo {
+            sessions,
+            lossy_lines: Some(lossy),
+            loss_percent: Some(loss),
+            ..LacInfo::default()
+        };
+        let found = [
+            lac(2, 2, 50.0),
+            lac(100, 9, 3.0),
+            lac(100, 50, 0.9),
+            lac(100, 10, 1.0),
+        ];
+        assert_eq!(
+            found.map(|lac| of_lac(&lac).is_some()),
+            [false, false, false, true]
+        );
+    }
+}

@@ -1,0 +1,141 @@
+//! Builds the fast path's part of `holdfast status`: its state, its share of the packets, and the main reasons for
+//! using the slow path.
+
+use std::cmp::Reverse;
+
+use holdfast_io::Dataplane;
+use holdfast_io::xdp::{Counted, OUTCOMES};
+use holdfast_management::api::FastPathStatus;
+use holdfast_runtime::keeper::{Deposit, Prospect};
+
+/// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
+/// us, or was dropped.
+const NO_REASONS: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
+/// The number of reasons that fit in the line of `holdfast status`.
+const REASONS_SHOWN: usize = 3;
+
+/// Builds the fast path's status. Returns `None` if the fast path is not enabled.
+pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
+    let off = |why: String| FastPathStatus {
+        text: format!("off: {why}"),
+        ..FastPathStatus::default()
+    };
+    let fast = match dataplane.fast_path()? {
+        Err(why) => return Some(off(why.to_string())),
+        Ok(fast) if fast.is_broken() => {
+            return Some(off("the kernel rejected an update; see the log".to_owned()));
+        }
+        Ok(fast) => fast,
+    };
+    let standing = fast.standing();
+    let (sessions, counted) = (fast.sessions() as u64, fast.counted());
+    let shards = dataplane.totals();
+    let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
+    let percent = percent(counted.up + counted.down, slow);
+    let on = !standing.cards.is_empty();
+    let share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
+    let text = match (on, &standing.why) {
+        (false, _) => standing.to_string(),
+        (true, None) => share,
+        (true, Some(why)) => format!("{share}; coverage is limited: {why}"),
+    };
+    let prospect = deposit.map(Deposit::prospect).unwrap_or_default();
+    Some(FastPathStatus {
+        keeper: prospect.to_string(),
+        linger_s: match prospect {
+            Prospect::GoesOn(time) => time.as_secs(),
+            Prospect::Idle | Prospect::Ends(_) => 0,
+        },
+        interfaces: standing.cards,
+        on,
+        text,
+        sessions,
+        packets: counted.of("fast"),
+        percent,
+    })
+}
+
+/// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
+fn reasons(counted: &Counted) -> String {
+    let all = OUTCOMES.iter().zip(&counted.outcomes);
+    let mut all: Vec<_> = all
+        .filter(|(name, packets)| **packets > 0 && !NO_REASONS.contains(name))
+        .collect();
+    all.sort_by_key(|(_, packets)| Reverse(**packets));
+    let shown = all.iter().take(REASONS_SHOWN);
+    let shown = shown.map(|(name, packets)| format!("{} {packets}", in_words(name)));
+    let shown: Vec<_> = shown.collect();
+    match shown.is_empty() {
+        true => String::new(),
+        false => format!("; slow path: {}", shown.join(", ")),
+    }
+}
+
+/// Describes an outcome for `holdfast status`. Metrics use the raw label.
+fn in_words(outcome: &str) -> &str {
+    match outcome {
+        "form" => "L2TP control or header options",
+        "no_session" => "no fast-path session",
+        "peer" => "wrong LAC address",
+        "ppp" => "PPP control",
+        "inner" => "unsupported IP header",
+        "source" => "wrong source address",
+        "protected" => "protected range",
+        "life" => "TTL expired",
+        "setup" => "ND, DHCPv6 or TCP SYN",
+        "size" => "too big",
+        "route" => "route lookup",
+        "port" => "other interface",
+        "room" => "no headroom",
+        "lease" => "lease expired",
+        "rate" => "rate limit",
+        "ring_full" => "rate limit, ring full",
+        "marks" => "ECN mark",
+        other => other,
+    }
+}
+
+/// Returns the percentage of packets that took the fast path.
+fn percent(fast: u64, slow: u64) -> u64 {
+    let all = u128::from(fast) + u128::from(slow);
+    (u128::from(fast) * 100).checked_div(all).unwrap_or_default() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_frequent_reasons_are_named() {
+        assert_eq!(reasons(&Counted::default()), "");
+        let packets = |outcome| match outcome {
+            "fast" | "not_ours" | "rate_up" => 1000,
+            "ppp" => 7,
+            "rate" => 90,
+            "size" => 8,
+            _ => 1,
+        };
+        let counted = Counted {
+            outcomes: OUTCOMES.map(packets).into(),
+            ..Counted::default()
+        };
+        assert_eq!(
+            reasons(&counted),
+            "; slow path: rate limit 90, too big 8, PPP control 7"
+        );
+    }
+
+    #[test]
+    fn the_manual_explains_every_outcome() {
+        let manual = include_str!("../../../../docs/fast-path.md");
+        for outcome in OUTCOMES {
+            assert!(manual.contains(&format!("`{outcome}`")), "{outcome}");
+        }
+    }
+
+    #[test]
+    fn a_share_is_rounded_down_and_none_of_nothing() {
+        assert_eq!([percent(0, 0), percent(999, 1), percent(1, 0)], [0, 99, 100]);
+        assert_eq!(percent(u64::MAX, u64::MAX), 50);
+    }
+}

@@ -1,0 +1,267 @@
+//! Collects this node's diagnostic data on sessions, such as drops and the setup phase, for `why` on this
+//! node and on other members (see [`holdfast_runtime::members::diagnostic_queries`]).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_lns::rows::session_kind::is_connecting;
+use holdfast_lns::session::Progress;
+use holdfast_management::support::{Identity, Who};
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_runtime::members::diagnostic_queries::{Answer, Drops, Observation, Question, Unserved};
+use holdfast_runtime::messages::{SessionOrder, TunnelOrder};
+use holdfast_runtime::peers::Frame;
+use tokio::sync::oneshot;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The maximum number of sessions in one query.
+pub(crate) const SESSIONS_MAX: usize = 20;
+/// The maximum number of calls whose user name one search queries, and the maximum number that it reports.
+/// The reply must fit into one frame.
+const CALLS_ASKED_MAX: usize = 10_000;
+const CALLS_REPORTED_MAX: usize = 100;
+/// The maximum number of concurrent queries from other members.
+const ANSWERING_MAX: usize = 16;
+/// How long actors may take to answer.
+const ACTOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// A control message that stays unacknowledged for this long is overdue, and not merely in flight.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_millis(700);
+/// How often the drop counters are sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Packs a tunnel ID and a session ID into the 32-bit form that queries use.
+pub(crate) fn packed((tunnel, session): SessionIds) -> u32 {
+    pack_ids(tunnel.get(), session.get())
+}
+
+pub(crate) fn pack_ids(tunnel: u16, session: u16) -> u32 {
+    u32::from(tunnel) << 16 | u32::from(session)
+}
+
+pub(crate) fn unpacked(ids: u32) -> Option<SessionIds> {
+    TunnelId::new((ids >> 16) as u16).zip(SessionId::new(ids as u16))
+}
+
+/// Handles the queries of other members. Spawn it as a task.
+pub async fn serve(shared: Arc<Shared>) {
+    let inbox = shared
+        .members
+        .as_ref()
+        .and_then(|members| members.inquiries().inbox());
+    let Some(mut inbox) = inbox else { return };
+    let mut answering = JoinSet::new();
+    while let Some((from, number, question)) = inbox.recv().await {
+        if answering.len() >= ANSWERING_MAX {
+            answering.join_next().await;
+        }
+        let shared = shared.clone();
+        answering.spawn(async move {
+            let answer = answer(&shared, &question).await.encode_as(number);
+            if let Some(members) = &shared.members {
+                members.peers().send(from, Frame::Order(answer));
+            }
+        });
+    }
+}
+
+/// Periodically samples the drop counters of all sessions, to determine the time of the last drop. Spawn it
+/// as a task.
+pub async fn sample_drops(shared: Arc<Shared>) {
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let shared = shared.clone();
+        let sample = move || {
+            let (times, now) = (&shared.table.published().drop_times, clock::since_boot());
+            shared.directory.walk(|batch| {
+                for session in batch {
+                    times.sample(session.ids, &session.shared.totals(), now);
+                }
+            });
+            let is_there = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
+            times.retain(is_there);
+        };
+        // A panic has been reported already.
+        let _ = spawn_blocking(sample).await;
+    }
+}
+
+/// Returns this node's reply to a query.
+pub(crate) async fn answer(shared: &Arc<Shared>, question: &Question) -> Answer {
+    let sessions = match question.who.parse() {
+        Ok(who) => connecting_as(shared, &who).await,
+        Err(_) => {
+            let asked = question.sessions.iter().take(SESSIONS_MAX);
+            observe(
+                shared,
+                &asked.filter_map(|ids| unpacked(*ids)).collect::<Vec<_>>(),
+            )
+            .await
+        }
+    };
+    Answer { sessions }
+}
+
+/// Returns this node's calls in setup whose user name matches, best match first. The actors are queried,
+/// because the table stores the name only at the end of the setup.
+async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
+    let node = shared.clone();
+    let select = move || {
+        let is_ours = |tunnel| node.table.published().owns(tunnel);
+        node.directory.select(CALLS_ASKED_MAX, |ids, facts| {
+            facts.is_connecting && is_ours(ids.0)
+        })
+    };
+    let calls = spawn_blocking(select).await.unwrap_or_default();
+    let calls = progress(shared, calls.into_iter().map(|(ids, _)| ids).collect()).await;
+    let matching = calls.into_iter().filter_map(|(ids, Progress { user, .. })| {
+        let quality = who.matches(&Identity {
+            user: &user,
+            ..Identity::default()
+        })?;
+        Some((
+            quality,
+            Observation {
+                session: packed(ids),
+                user,
+                ..Observation::default()
+            },
+        ))
+    });
+    let mut matching: Vec<_> = matching.collect();
+    matching.sort_by_key(|(quality, _)| Reverse(*quality));
+    matching
+        .into_iter()
+        .take(CALLS_REPORTED_MAX)
+        .map(|(_, call)| call)
+        .collect()
+}
+
+async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
+    let directory = &shared.directory;
+    let is_ours = |tunnel: &TunnelId| shared.table.published().owns(*tunnel);
+    let is_pending = |ids: &SessionIds| {
+        is_ours(&ids.0)
+            && directory
+                .session(ids.0, ids.1)
+                .is_some_and(|facts| is_connecting(&facts.row))
+    };
+    let mut progress = progress(shared, sessions.iter().copied().filter(is_pending).collect()).await;
+    let both_legs = sessions
+        .iter()
+        .flat_map(|ids| [Some(*ids), directory.onward(*ids)]);
+    let overdue = overdue(
+        shared,
+        both_legs.flatten().map(|ids| ids.0).filter(is_ours).collect(),
+    )
+    .await;
+    let overdue = |ids: SessionIds| overdue.get(&ids.0).copied().map_or(0, u32::from);
+    let ipsec = |(tunnel, _): SessionIds| {
+        let state = super::ipsec::of_tunnel(shared, tunnel);
+        state.filter(|_| is_ours(&tunnel)).map(Into::into)
+    };
+    let observe = |ids: &SessionIds| {
+        let (next, progress) = (directory.onward(*ids), progress.remove(ids));
+        // What the next LNS sends is counted on the outgoing leg.
+        let legs = [Some(*ids), next].into_iter().flatten();
+        let undecodable = legs
+            .clone()
+            .find_map(|leg| directory.undecodable().of_session(leg));
+        Observation {
+            session: packed(*ids),
+            unserved: undecodable.map(|what| Unserved {
+                node: shared.table.published().me().get(),
+                undecodable: what.to_string(),
+            }),
+            drops: legs.flat_map(|leg| drops(shared, leg)).collect(),
+            is_shaped: is_shaped(shared, *ids),
+            phase: progress.as_ref().map_or("", |known| known.phase.key()).to_owned(),
+            problem: progress.as_ref().and_then(|known| known.problem.clone()),
+            user: progress.map(|known| known.user).unwrap_or_default(),
+            unacknowledged: overdue(*ids),
+            unacknowledged_by_next_lns: next.map_or(0, overdue),
+            ipsec: ipsec(*ids),
+            ipsec_to_next_lns: next.and_then(ipsec),
+        }
+    };
+    sessions.iter().map(observe).collect()
+}
+
+/// Samples a session's drop counters.
+fn drops(shared: &Shared, (tunnel, session): SessionIds) -> Vec<Drops> {
+    let Some(facts) = shared.directory.session(tunnel, session) else {
+        return Vec::new();
+    };
+    let now = clock::since_boot();
+    let dropped = shared
+        .table
+        .published()
+        .drop_times
+        .sample((tunnel, session), &facts.shared.totals(), now);
+    let dropped = dropped.iter().map(|dropped| Drops {
+        reason: dropped.reason.name().to_owned(),
+        packets: dropped.packets,
+        last_seconds_ago: now.saturating_sub(dropped.last).as_secs(),
+    });
+    dropped.collect()
+}
+
+/// Whether a packet for the subscriber would have to wait for the rate limit now.
+fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
+    shared.directory.session(tunnel, session).is_some_and(|facts| {
+        let rate = facts
+            .shared
+            .buckets
+            .rate(holdfast_dataplane::rate::Direction::Down);
+        rate.is_some_and(|(limit, bucket)| bucket.is_exhausted(&limit, clock::since_boot()))
+    })
+}
+
+async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<SessionIds, Progress> {
+    let ask = |(tunnel, session), answer| {
+        let order = SessionOrder::Describe(answer);
+        shared.engine.order_session((tunnel, session), order);
+    };
+    ask_actors(sessions, ask).await
+}
+
+/// Returns the number of unacknowledged control messages for each tunnel whose peer is late in acknowledging
+/// them.
+async fn overdue(shared: &Shared, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
+    let ask = |tunnel, answer| {
+        let order = TunnelOrder::Describe(answer);
+        shared.engine.order_tunnel(tunnel, order);
+    };
+    let mut before = ask_actors(tunnels.into_iter().collect(), ask).await;
+    before.retain(|_, (_, count)| *count > 0);
+    if !before.is_empty() {
+        sleep(ACKNOWLEDGEMENT_TIMEOUT).await;
+    }
+    let now = ask_actors(before.keys().copied().collect(), ask).await;
+    let stuck = now
+        .into_iter()
+        .filter(|(tunnel, (oldest, _))| before[tunnel].0 == *oldest);
+    stuck.map(|(tunnel, (_, count))| (tunnel, count)).collect()
+}
+
+/// Queries the actors, and returns the replies that arrive in time.
+async fn ask_actors<K: Copy + Ord, T>(actors: Vec<K>, ask: impl Fn(K, oneshot::Sender<T>)) -> BTreeMap<K, T> {
+    let mut asked = Vec::new();
+    for actor in actors {
+        let (sender, answer) = oneshot::channel();
+        ask(actor, sender);
+        asked.push((actor, answer));
+    }
+    let deadline = Instant::now() + ACTOR_TIMEOUT;
+    let mut answers = BTreeMap::new();
+    for (actor, answer) in asked {
+        if let Ok(Ok(answer)) = timeout_at(deadline, answer).await {
+            answers.insert(actor, answer);
+        }
+    }
+    answers
+}

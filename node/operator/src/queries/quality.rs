@@ -1,0 +1,459 @@
+//! Answers the requests for the loss, latency and throughput of subscriber lines and LACs.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::TunnelState;
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_management::api::{
+    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Target,
+    Trouble, WorstLine,
+};
+use holdfast_monitoring::http::exposition::Exposition;
+use holdfast_monitoring::quality::episodes::{self, Episode};
+use holdfast_monitoring::quality::{Bin, Found, Key, Quality, Range, Series, Width, of_line};
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_telemetry::names;
+use tokio::task::JoinSet;
+
+use super::local_diagnosis::{packed, unpacked};
+
+/// The time window of the "recent" values: the bins that start within this many seconds.
+const RECENT_S: u64 = 300;
+/// The time window that `why` examines.
+const WHY_S: u64 = 25 * 3_600;
+/// The maximum number of a user's series that are joined into one. More series mean that many lines share the
+/// login, and such lines are never joined.
+const JOINED_MAX: usize = 8;
+/// The maximum number of lines of one user in an export.
+const EXPORTED_MAX: usize = 100;
+
+/// The length of the list of a LAC's worst lines.
+const WORST_MAX: usize = 10;
+
+/// The loss and latency by which a session is ranked, and its packed IDs.
+pub type RankedLine = ((u32, u32), u32);
+
+/// A connected LAC.
+#[derive(Debug)]
+struct Lac {
+    profile: Arc<str>,
+    tunnels: Vec<TunnelId>,
+}
+
+/// The series of a line or a LAC.
+pub async fn series(
+    shared: &Shared,
+    quality: &Arc<Quality>,
+    of: Subject,
+    seconds: u64,
+) -> Result<SeriesReport, ApiError> {
+    let width = quality.width_for(seconds);
+    let (series, found) = match of {
+        Subject::Session(id) => {
+            let facts = match id {
+                Target::Session(tunnel, session) => shared.directory.session(tunnel, session),
+                Target::Tunnel(_) => None,
+            };
+            let missing = || {
+                ApiError::new(
+                    ErrorCode::NotFound,
+                    format!("session {id} does not exist; see \"holdfast sessions\""),
+                )
+            };
+            line(
+                quality,
+                Key::of_session(&facts.ok_or_else(missing)?.row),
+                width,
+                seconds,
+            )
+            .await
+        }
+        Subject::Lac(name) => one(quality, lac(shared, &name)?.0, width, seconds).await,
+        Subject::Line { user, line: id } => {
+            let user = names::bytes(&user);
+            match id {
+                Some(id) => one(quality, Key::of_line(&user, &names::bytes(&id)), width, seconds).await,
+                None => {
+                    line(
+                        quality,
+                        last_measured(quality, &user, width, seconds).await?,
+                        width,
+                        seconds,
+                    )
+                    .await
+                }
+            }
+        }
+    };
+    Ok(report(&series, width, &found))
+}
+
+/// Returns the line quality of a session for `why`, or `None` if nothing has been recorded.
+pub async fn of_session(
+    shared: &Shared,
+    quality: &Arc<Quality>,
+    (tunnel, session): SessionIds,
+) -> Option<LineQuality> {
+    let key = Key::of_session(&shared.directory.session(tunnel, session)?.row);
+    let lac = shared
+        .directory
+        .tunnel(tunnel)
+        .map(|facts| Key::of_lac(facts.peer.ip(), &facts.host_name))?;
+    let ((line, _), (lac, _)) = tokio::join!(
+        line(quality, key, Width::Fine, WHY_S),
+        one(quality, lac, Width::Fine, WHY_S)
+    );
+    let now = clock::unix().as_secs();
+    let (delay, usual_latency_us) = episodes::delay(&line, &lac, now).unzip();
+    (!line.0.is_empty()).then(|| LineQuality {
+        recent: recent(&line, now),
+        loss: episodes::loss(&line, &lac, now).map(trouble),
+        delay: delay.map(trouble),
+        usual_latency_us,
+    })
+}
+
+/// The sessions of a LAC with the highest loss and latency among those that this node probes.
+pub fn worst_here(shared: &Shared, name: &str) -> Result<Vec<RankedLine>, ApiError> {
+    let (tunnels, mut lines) = (lac(shared, name)?.1, Vec::new());
+    shared.directory.for_each_session(|ids, facts| {
+        if tunnels.contains(&ids.0) {
+            lines.extend(facts.shared.meter.trend().map(|rank| (rank, packed(ids))));
+        }
+    });
+    if lines.len() > WORST_MAX {
+        lines.select_nth_unstable_by_key(WORST_MAX, |line| Reverse(*line));
+        lines.truncate(WORST_MAX);
+    }
+    Ok(lines)
+}
+
+/// Selects the worst of the lines that the members have reported, and adds the same measurements that `why`
+/// shows.
+pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<RankedLine>) -> Vec<WorstLine> {
+    named.sort_unstable_by_key(|line| Reverse(*line));
+    let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
+    named.retain(|(_, ids)| seen.insert(*ids));
+    for (tunnel, session) in named
+        .into_iter()
+        .take(WORST_MAX)
+        .filter_map(|(_, ids)| unpacked(ids))
+    {
+        let Some(facts) = shared.directory.session(tunnel, session) else {
+            continue;
+        };
+        let (quality, row) = (quality.clone(), facts.row);
+        reads.spawn(async move {
+            let (series, _) = one(&quality, Key::of_session(&row), Width::Fine, RECENT_S).await;
+            WorstLine {
+                tunnel_id: tunnel.get(),
+                session_id: session.get(),
+                user: names::text(row.user().unwrap_or_default()),
+                line: names::text(Key::line_id(&row)),
+                recent: recent(&series, clock::unix().as_secs()),
+            }
+        });
+    }
+    let mut lines = reads.join_all().await;
+    lines.sort_by_key(|WorstLine { recent, .. }| {
+        Reverse((
+            (recent.lost * 1_000).checked_div(recent.probes),
+            recent.latency_mean_us,
+        ))
+    });
+    lines
+}
+
+/// Returns the series of a user, and whether some were omitted because of the limit.
+pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
+    let (mut reports, mut has_more) = (Vec::new(), false);
+    for width in [Width::Fine, Width::Hour] {
+        let range = Range {
+            keys: Key::of_user(user),
+            most: EXPORTED_MAX + 1,
+        };
+        let found = quality.query(range, width, u64::MAX).await;
+        has_more |= found.series.len() > EXPORTED_MAX;
+        let lines = found
+            .series
+            .values()
+            .take(EXPORTED_MAX)
+            .filter(|series| !series.0.is_empty());
+        reports.extend(lines.map(|series| report(series, width, &found)));
+    }
+    (reports, has_more)
+}
+
+/// Returns the connected LACs with their recent measurements.
+pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
+    let range = Range {
+        keys: Key::LACS,
+        most: u16::MAX.into(),
+    };
+    let (found, now) = (
+        quality.query(range, Width::Fine, RECENT_S).await,
+        clock::unix().as_secs(),
+    );
+    let mut sessions = BTreeMap::<TunnelId, u64>::new();
+    for ((tunnel, _), count) in shared.directory.census().counts() {
+        *sessions.entry(tunnel).or_default() += count;
+    }
+    let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), Lac)| {
+        let recent = found
+            .series
+            .get(&Key::of_lac(address, &host_name))
+            .map(|series| recent(series, now));
+        let rates = recent
+            .as_ref()
+            .filter(|recent| recent.seconds > 0)
+            .map(Measurement::rates);
+        let recent = recent.unwrap_or_default();
+        let sessions = lac.tunnels.iter().filter_map(|tunnel| sessions.get(tunnel)).sum();
+        LacInfo {
+            host_name: names::text(&host_name),
+            address: address.to_string(),
+            profile: lac.profile.to_string(),
+            tunnels: lac.tunnels.len() as u64,
+            sessions,
+            loss_percent: recent.loss_percent(),
+            // If the probing node changes during a bin, both nodes count the line.
+            lossy_lines: recent.lossy_lines.map(|lines| lines.min(sessions)),
+            latency_mean_us: recent.latency_mean_us,
+            down_bits_per_second: rates.map(|[down, _]| down),
+            up_bits_per_second: rates.map(|[_, up]| up),
+        }
+    };
+    connected(shared).into_iter().map(info).collect()
+}
+
+/// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
+/// its series even before it has traffic.
+pub fn metrics(out: &mut Exposition, shared: &Shared, quality: &Quality) {
+    let mut all = quality.totals();
+    for lac in &shared.config.load().lacs {
+        all.entry(lac.name.as_str().into()).or_default();
+    }
+    for (name, totals) in &all {
+        let (lac, bin) = (("lac", &**name), totals.bin);
+        for (at, direction) in ["tx", "rx"].into_iter().enumerate() {
+            let labels = [lac, ("direction", direction)];
+            out.counter(
+                "lac_bytes_total",
+                "Bytes of subscribers' IP packets that this node forwarded; rx is from the LAC.",
+                &labels,
+                bin.bytes[at],
+            );
+            out.counter(
+                "lac_packets_total",
+                "Subscribers' packets that this node forwarded; rx is from the LAC.",
+                &labels,
+                totals.packets[at],
+            );
+            out.counter(
+                "lac_rate_limit_drops_total",
+                "Packets that subscribers' rate limits dropped.",
+                &labels,
+                bin.drops[at],
+            );
+        }
+        out.counter(
+            "lac_probes_total",
+            "LCP echoes to the LAC's lines whose outcome is known.",
+            &[lac],
+            bin.probes,
+        );
+        out.counter(
+            "lac_probes_lost_total",
+            "Line probes that got no reply within 4 seconds.",
+            &[lac],
+            bin.lost,
+        );
+        out.counter(
+            "lac_probe_replies_total",
+            "Replies to line probes that were timed.",
+            &[lac],
+            bin.replies,
+        );
+        out.counter(
+            "lac_latency_seconds_total",
+            "Sum of the round-trip times of line probes.",
+            &[lac],
+            bin.round_trip_sum_us as f64 / 1e6,
+        );
+    }
+    out.gauge(
+        "probe_slowdown",
+        "Factor by which [quality] cpu_percent lengthens the probe intervals.",
+        &[],
+        quality.slowdown(),
+    );
+}
+
+async fn one(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (Series, Found) {
+    let mut found = quality.query(Range::one(key), width, seconds).await;
+    (found.series.remove(&key).unwrap_or_default(), found)
+}
+
+async fn line(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (Series, Found) {
+    let range = Range {
+        keys: key.siblings(),
+        most: JOINED_MAX + 1,
+    };
+    let found = quality.query(range, width, seconds).await;
+    // Sessions without a user name have nothing in common.
+    match found.series.len() > JOINED_MAX || Key::of_user(b"").contains(&key) {
+        true => one(quality, key, width, seconds).await,
+        false => (of_line(key, &found.series, width), found),
+    }
+}
+
+/// The line of a user that has the newest bin.
+async fn last_measured(
+    quality: &Arc<Quality>,
+    user: &[u8],
+    width: Width,
+    seconds: u64,
+) -> Result<Key, ApiError> {
+    let range = Range {
+        keys: Key::of_user(user),
+        most: JOINED_MAX + 1,
+    };
+    let found = quality.query(range, width, seconds).await;
+    if found.series.len() > JOINED_MAX || user.is_empty() {
+        let text =
+            "many lines share this user name; select one by its circuit ID, remote ID or calling number";
+        return Err(ApiError::new(ErrorCode::BadRequest, text));
+    }
+    let newest = found
+        .series
+        .iter()
+        .max_by_key(|(_, series)| series.0.keys().next_back());
+    Ok(newest.map_or_else(|| Key::of_line(user, b""), |(key, _)| *key))
+}
+
+/// Returns the connected LACs, keyed by host name and address.
+fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
+    let mut lacs = BTreeMap::new();
+    shared.directory.for_each_tunnel(|id, facts| {
+        if facts.initiator == Initiator::Peer && facts.state == TunnelState::Established {
+            let new = || Lac {
+                profile: facts.profile.clone(),
+                tunnels: Vec::new(),
+            };
+            lacs.entry((facts.host_name.clone(), facts.peer.ip()))
+                .or_insert_with(new)
+                .tunnels
+                .push(id);
+        }
+    });
+    lacs
+}
+
+/// Returns the series key and the tunnels of the LAC or `[[lac]]` with this name.
+fn lac(shared: &Shared, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
+    if shared.config.load().lac_named(name).is_some() {
+        let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
+        return Ok((Key::of_profile(name), tunnels));
+    }
+    let (host, at) = name
+        .rsplit_once('@')
+        .filter(|(_, at)| at.parse::<IpAddr>().is_ok())
+        .unwrap_or((name, name));
+    let (is_both, wanted, at) = (host != name, names::bytes(host), at.parse::<IpAddr>().ok());
+    let is_meant = |((host_name, address), _): &((Arc<[u8]>, IpAddr), Lac)| {
+        let fits = [
+            names::eq_folded(host_name, &wanted),
+            at == Some(address.to_canonical()),
+        ];
+        if is_both {
+            fits == [true; 2]
+        } else {
+            fits.contains(&true)
+        }
+    };
+    match &Vec::from_iter(connected(shared).into_iter().filter(is_meant))[..] {
+        [((host_name, address), lac)] => Ok((
+            Key::of_lac(*address, host_name),
+            lac.tunnels.iter().copied().collect(),
+        )),
+        // The series of a LAC outlives its tunnels.
+        [] if let Some(address) = at.filter(|_| is_both) => {
+            Ok((Key::of_lac(address, &wanted), BTreeSet::new()))
+        }
+        [] => Err(ApiError::new(
+            ErrorCode::NotFound,
+            format!(
+                "no [[lac]] section and no connected LAC is called \"{}\"; see \"holdfast lacs\"",
+                names::printable(name)
+            ),
+        )),
+        [((host_name, address), _), more @ ..] => Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!(
+                "{} LACs match; select one by its host name and address, such as {}@{address}",
+                more.len() + 1,
+                names::shown(host_name)
+            ),
+        )),
+    }
+}
+
+fn report(series: &Series, width: Width, found: &Found) -> SeriesReport {
+    SeriesReport {
+        now_unix_s: clock::unix().as_secs(),
+        bin_seconds: width.seconds(),
+        bins: series
+            .0
+            .iter()
+            .map(|(start, bin)| measurement(*start, bin))
+            .collect(),
+        missing_nodes: found.missing.iter().map(|node| node.get()).collect(),
+    }
+}
+
+fn recent(series: &Series, now_s: u64) -> Measurement {
+    let start = Width::Fine.start(now_s.saturating_sub(RECENT_S));
+    measurement(start, &series.sum(start..))
+}
+
+fn trouble(episode: Episode) -> Trouble {
+    Trouble {
+        measured: measurement(*episode.bins.start(), &episode.sum),
+        until_unix_s: (!episode.is_current).then(|| episode.bins.end() + Width::Fine.seconds()),
+        other_lines: episode.other_lines,
+        other_lossy_lines: episode.other_lossy_lines,
+        is_shared: episode.is_shared,
+    }
+}
+
+fn measurement(from_unix_s: u64, bin: &Bin) -> Measurement {
+    let (is_timed, has_lines) = (bin.replies > 0, bin.lines > 0);
+    let quirks = [
+        (bin.limits_echoes, EchoQuirk::RateLimited),
+        (bin.ignores_echoes && !is_timed, EchoQuirk::Ignored),
+    ];
+    Measurement {
+        from_unix_s,
+        seconds: bin.seconds,
+        probes: bin.probes,
+        lost: bin.lost,
+        replies: bin.replies,
+        latency_min_us: is_timed.then_some(bin.round_trip_min_us),
+        latency_mean_us: bin.round_trip_mean_us(),
+        latency_max_us: is_timed.then_some(bin.round_trip_max_us),
+        down_bytes: bin.bytes[0],
+        up_bytes: bin.bytes[1],
+        down_drops: bin.drops[0],
+        up_drops: bin.drops[1],
+        echoes: quirks
+            .into_iter()
+            .find_map(|(is_so, quirk)| is_so.then_some(quirk)),
+        lines: has_lines.then_some(bin.lines),
+        lossy_lines: has_lines.then_some(bin.lossy_lines),
+    }
+}

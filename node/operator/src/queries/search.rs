@@ -1,0 +1,77 @@
+//! Finds the current sessions that match a search text.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_control::actors::context::Shared;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_management::support::{Identity, Match, Who};
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::table::indexes::search_fields;
+
+use super::local_diagnosis::packed;
+
+/// The maximum number of sessions that one search returns.
+pub(crate) const FOUND_MAX: usize = 100_000;
+
+/// A session's IDs and its row.
+pub(crate) type There = (SessionIds, Arc<SessionRow>);
+
+/// The user names of calls that are not online yet, by [`packed`] IDs.
+pub(crate) type Names = HashMap<u32, Vec<u8>>;
+
+/// Returns the sessions that match best, sorted and limited by [`ordered`].
+pub(crate) fn best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
+    ordered(all_best(shared, who, names))
+}
+
+/// Returns all sessions with the best match quality, unsorted.
+pub(crate) fn all_best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
+    let mut found = Match::BEST_FIRST
+        .into_iter()
+        .map(|quality| matching(shared, who, names, quality));
+    found.find(|found| !found.is_empty()).unwrap_or_default()
+}
+
+/// Sorts the sessions, online first and then newest first, and keeps the first [`FOUND_MAX`].
+pub(crate) fn ordered(mut found: Vec<There>) -> Vec<There> {
+    found.sort_by_cached_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
+    found.truncate(FOUND_MAX);
+    found
+}
+
+/// Returns the sessions that match with exactly this quality, or whose LAC does.
+pub(crate) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match) -> Vec<There> {
+    let lookup = who.lookup(quality);
+    if lookup.is_empty() {
+        return Vec::new();
+    }
+    let tunnels = tunnels(shared, who, quality);
+    shared.directory.select(who.enough(), |ids, facts| {
+        let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
+        let is_match = || who.matches(&identity(ids, &facts.row, names)) == Some(quality);
+        (tunnels.contains(&ids.0) || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
+    })
+}
+
+fn tunnels(shared: &Shared, who: &Who, quality: Match) -> BTreeSet<TunnelId> {
+    shared.directory.tunnels_where(|facts| {
+        let lac = Identity {
+            lac: &facts.host_name,
+            networks: [Some(facts.peer.ip().into()), None, None, None],
+            ..Identity::default()
+        };
+        who.matches(&lac) == Some(quality)
+    })
+}
+
+/// Returns the searchable fields of a session, except its LAC.
+pub(crate) fn identity<'a>(ids: SessionIds, row: &'a SessionRow, names: &'a Names) -> Identity<'a> {
+    let stored = search_fields::of_session(row);
+    Identity {
+        user: names.get(&packed(ids)).map_or(stored.user, Vec::as_slice),
+        ..stored
+    }
+}

@@ -1,0 +1,188 @@
+//! Builds the report on one current session, for the control socket.
+
+use std::net::IpAddr;
+
+use holdfast_aaa::prefixes::{Pair, of_row};
+use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
+use holdfast_control::actors::context::Shared;
+use holdfast_dataplane::rate::{Limit, Medium, Membership};
+use holdfast_lns::line_rate::LineRate;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::rows::{grant_row, mppe};
+use holdfast_lns::{access_line, rows};
+use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
+use holdfast_management::support::LineIds;
+use holdfast_monitoring::watchers::path_mtu;
+use holdfast_ppp::Ncp;
+use holdfast_protocol::SessionIds;
+use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::table::forwarding;
+use holdfast_runtime::table::forwarding::route_sync;
+use holdfast_telemetry::names;
+
+/// Builds the report on a session. The last argument is the table's time and its elapsed time, in
+/// milliseconds.
+pub fn tell(
+    shared: &Shared,
+    checkpoint: &Checkpoint,
+    ids: SessionIds,
+    row: &SessionRow,
+    (now_ms, elapsed_ms): (u64, u64),
+) -> SessionInfo {
+    let (tunnel, session) = ids;
+    let totals = checkpoint.totals(&row.acct_session_id);
+    let rate = checkpoint.rate(&row.acct_session_id);
+    let mtu = path_mtu::carried(shared, tunnel, row).min(shared.config.load().ppp.mtu);
+    let (lac, facts) = (
+        shared.directory.tunnel(tunnel),
+        shared.directory.session(tunnel, session),
+    );
+    let ppp = row.ppp.as_ref().filter(|_| row.is_open());
+    let ipv6 = rows::has_open(row, Ncp::Ipv6cp);
+    let prefixes = if ipv6 { of_row(row) } else { Pair::default() };
+    let method = ppp
+        .and_then(|ppp| rows::auth_method(ppp.auth_method))
+        .map(config_method);
+    let service = grant_row::service(ppp.and_then(|ppp| ppp.service.as_ref()));
+    let line = LineIds::of(row);
+    let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
+    let ([line_up, line_down], limits) = (LineRate::of(row), forwarding::limits(row));
+    let ip_rate = |limit: Option<Limit>, fixed| {
+        limit
+            .filter(|_| ppp.is_some())
+            .map_or(fixed, |limit| limit.ip_rate())
+    };
+    let dns_servers = rows::name_servers(row).into_iter().filter(|server| match server {
+        IpAddr::V4(_) => rows::has_open(row, Ncp::Ipcp),
+        IpAddr::V6(_) => ipv6,
+    });
+    let routed = ppp
+        .and(facts.as_ref())
+        .map(|facts| shared.directory.netmasks().effective(&facts.row));
+    let routes = routed.iter().flat_map(|row| route_sync::framed(row));
+    SessionInfo {
+        circuit_id: names::text(line.circuit_id),
+        remote_id: names::text(line.remote_id),
+        line_down_bits_per_second: actual.tx,
+        line_up_bits_per_second: actual.rx,
+        dns_servers: dns_servers.map(|server| server.to_string()).collect(),
+        routes: routes.map(|net| net.to_string()).collect(),
+        site: SessionKind::of(row).site_name().to_owned(),
+        diagnosis: None,
+        policy: service.policy,
+        rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),
+        rate_down_bits_per_second: ip_rate(limits.down, service.rate_down),
+        policed: facts.as_ref().is_some_and(|facts| facts.is_policed),
+        line_limit_up: line_limit(row, line_up, speeds.rx, service.rate_up),
+        line_limit_down: line_limit(row, line_down, speeds.tx, service.rate_down),
+        aggregates: aggregates(shared, facts.map(|facts| facts.membership).unwrap_or_default()),
+        filters: service.filters,
+        filter_rules: service.rules,
+        tunnel_id: tunnel.get(),
+        session_id: session.get(),
+        peer_session_id: row.peer_session_id,
+        pseudowire: pseudowire_info((tunnel, session), row),
+        user: row.user().map_or_else(String::new, names::text),
+        address: ppp
+            .and_then(|_| forwarding::address(row))
+            .map(|address| address.to_string()),
+        link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
+        delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
+        state: holdfast_runtime::table::indexes::session_counts::state(row).into(),
+        calling_number: names::text(&row.calling_number),
+        called_number: names::text(&row.called_number),
+        acct_session_id: row.acct_session_id.clone(),
+        auth_method: method.map_or_else(String::new, |method| method.name().into()),
+        mppe: ppp.is_some_and(mppe::is_on),
+        mru: ppp
+            .filter(|_| !row.is_ethernet())
+            .map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
+        tx_bits_per_second: row.tx_speed,
+        rx_bits_per_second: row.rx_speed,
+        connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
+        expires_in_seconds: shared
+            .directory
+            .expiry(ids)
+            .map(|date| date.saturating_sub(shared.engine.wall_time().unix_s)),
+        onward: SessionKind::of(row).next_lns().map_or_else(String::new, onward),
+        age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
+        rx_packets: totals.rx_packets,
+        rx_octets: totals.rx_octets,
+        tx_packets: totals.tx_packets,
+        tx_octets: totals.tx_octets,
+        drops: totals.drops,
+        rx_rate_bits_per_second: rate.map(|[rx, _]| rx),
+        tx_rate_bits_per_second: rate.map(|[_, tx]| tx),
+        lac: lac
+            .as_ref()
+            .map_or_else(String::new, |lac| names::text(&lac.host_name)),
+        lac_address: lac.map_or_else(String::new, |lac| lac.peer.to_string()),
+        owner: shared.table.published().owner(tunnel.group()),
+    }
+}
+
+fn aggregates(shared: &Shared, membership: Membership) -> Vec<SessionAggregate> {
+    let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
+    let known = shared
+        .directory
+        .aggregates()
+        .status(|number| membership.numbers.contains(&number));
+    known
+        .into_iter()
+        .map(|aggregate| SessionAggregate {
+            name: aggregate.name,
+            weight: membership.weight,
+            share_down_bits_per_second: share(aggregate.down),
+            share_up_bits_per_second: share(aggregate.up),
+        })
+        .collect()
+}
+
+fn line_limit(row: &SessionRow, terms: LineRate, speed: u64, fixed: u64) -> Option<LineLimit> {
+    let line = terms.line(row, speed);
+    let line_type = line.map_or("", |line| match line.medium {
+        Medium::Ethernet => "ethernet",
+        Medium::Ptm => "ptm",
+        Medium::Atm => "atm",
+    });
+    (terms.is_set() && row.is_open()).then(|| LineLimit {
+        percent: terms.percent,
+        speed_bits_per_second: speed,
+        line_type: line_type.to_owned(),
+        overhead_bytes: line.map_or(0, |line| line.overhead),
+        fixed_bits_per_second: fixed,
+    })
+}
+
+const fn config_method(method: holdfast_ppp::AuthMethod) -> holdfast_config::AuthMethod {
+    match method {
+        holdfast_ppp::AuthMethod::Pap => holdfast_config::AuthMethod::Pap,
+        holdfast_ppp::AuthMethod::ChapMd5 => holdfast_config::AuthMethod::ChapMd5,
+        holdfast_ppp::AuthMethod::MsChapV2 => holdfast_config::AuthMethod::MsChapV2,
+    }
+}
+
+/// Describes the next LNS of a switched session, such as `shops at 192.0.2.7:1701`.
+fn onward(onward: &Onward) -> String {
+    let endpoint = onward.endpoint.as_ref().and_then(SocketAddress::to_std);
+    match endpoint {
+        Some(endpoint) => format!("{} at {endpoint}", onward.name),
+        None => onward.name.clone(),
+    }
+}
+
+fn pseudowire_info(
+    ids: holdfast_protocol::SessionIds,
+    row: &SessionRow,
+) -> Option<holdfast_management::api::types::PseudowireInfo> {
+    let wire = holdfast_lns::rows::v3::pseudowire(row)?;
+    Some(holdfast_management::api::types::PseudowireInfo {
+        local_session_id: holdfast_protocol::v3::session_id(ids),
+        remote_end_id: holdfast_lns::rows::v3::remote_end_text(&wire.remote_end_id),
+        cookie_bytes_down: wire.send.cookie.as_bytes().len() as u8,
+        cookie_bytes_up: wire.receive.cookie.as_bytes().len() as u8,
+        sublayer: wire.send.sublayer,
+        sequencing: wire.send.sequencing,
+        circuit_active: wire.is_active(),
+    })
+}

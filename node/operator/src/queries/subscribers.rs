@@ -1,0 +1,115 @@
+//! Groups the sessions and past calls that match a search by subscriber.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+
+use holdfast_management::api::Subscriber;
+use holdfast_management::support::{Identity, Key, LineIds};
+use holdfast_monitoring::history::Record;
+use holdfast_telemetry::names;
+
+/// A call that matches the search.
+pub(crate) enum Call<'a> {
+    Online(Identity<'a>),
+    Connecting(Identity<'a>),
+    Past(&'a Record),
+}
+
+impl Call<'_> {
+    fn identity(&self) -> Identity<'_> {
+        match self {
+            Self::Online(identity) | Self::Connecting(identity) => *identity,
+            Self::Past(record) => record.identity(),
+        }
+    }
+
+    /// Returns the sort key: online first, then connecting, then past calls from newest to oldest.
+    fn order(&self) -> (u8, Reverse<u64>) {
+        match self {
+            Self::Online(_) => (0, Reverse(0)),
+            Self::Connecting(_) => (1, Reverse(0)),
+            Self::Past(record) => (2, Reverse(record.over_ms)),
+        }
+    }
+
+    fn subscriber(&self) -> Subscriber {
+        let Identity { user, site, line, .. } = self.identity();
+        let (state, past) = match self {
+            Self::Online(_) => ("online", None),
+            Self::Connecting(_) => ("connecting", None),
+            Self::Past(record) => ("offline", Some(record)),
+        };
+        Subscriber {
+            user: names::text(user),
+            site: site.to_owned(),
+            calling_number: names::text(line.calling_number),
+            circuit_id: names::text(line.circuit_id),
+            remote_id: names::text(line.remote_id),
+            state: state.to_owned(),
+            over_unix_s: past.map(|record| record.over_ms / 1_000),
+            cause: past.map_or_else(String::new, |record| record.cause()),
+        }
+    }
+}
+
+/// Returns the first `most` subscribers that these calls belong to, and the total number of subscribers.
+pub(crate) fn of(mut calls: Vec<Call<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
+    calls.sort_by_key(Call::order);
+    let (mut named, mut places) = (HashSet::with_capacity(calls.len()), Vec::new());
+    let mut unnamed = BTreeMap::new();
+    for (at, call) in calls.iter().enumerate() {
+        let identity = call.identity();
+        match identity.key() {
+            Key::Line(_) => _ = unnamed.entry(identity.line).or_insert(at),
+            key => places.extend(named.insert(key).then_some(at)),
+        }
+    }
+    // A call without a user name counts as a subscriber only if its line is known, and no named subscriber has that line.
+    unnamed.remove(&LineIds::default());
+    if !unnamed.is_empty() {
+        let named = calls
+            .iter()
+            .map(Call::identity)
+            .filter(|it| !matches!(it.key(), Key::Line(_)));
+        named.for_each(|identity| _ = unnamed.remove(&identity.line));
+    }
+    places.extend(unnamed.into_values());
+    places.sort_unstable();
+    let shown = places.iter().take(most).map(|at| calls[*at].subscriber());
+    (shown.collect(), places.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscriber_is_listed_once_and_those_online_come_first() {
+        let past = |user: &str, number: &str, over_ms| Record {
+            user: user.into(),
+            calling_number: number.into(),
+            over_ms,
+            ..Record::default()
+        };
+        let records = [
+            past("bob", "2", 1),
+            past("ANN", "1", 5),
+            past("", "1", 9),
+            past("", "3", 7),
+            past("", "", 8),
+        ];
+        let online = Call::Online(Identity {
+            user: b"ann",
+            ..Identity::default()
+        });
+        let (shown, total) = of(records.iter().map(Call::Past).chain([online]).collect(), 2);
+        let shown: Vec<_> = shown
+            .iter()
+            .map(|one| (&*one.user, &*one.calling_number, &*one.state))
+            .collect();
+        assert_eq!(
+            (shown, total),
+            (vec![("ann", "", "online"), ("", "3", "offline")], 3)
+        );
+    }
+}

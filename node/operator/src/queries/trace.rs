@@ -1,0 +1,185 @@
+//! The daemon's side of `holdfast trace`: streams a subscriber's negotiation live, whichever node handles it.
+
+use std::convert::Infallible;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_control::actors::context::Shared;
+use holdfast_control::engine::trace_events::{note_missed, note_packet};
+use holdfast_management::api::{ApiError, ErrorCode, TraceLine};
+use holdfast_management::support::{TraceEvent, WATCHES_MAX, Who};
+use holdfast_protocol::SessionIds;
+use holdfast_runtime::members::traces;
+use holdfast_runtime::peers::Frame;
+use holdfast_telemetry::metrics::Counter;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::search::{self, Names};
+use super::why;
+
+/// The maximum number of trace lines queued for the operator. Further lines are dropped.
+const WAITING: usize = 4_096;
+/// How often the trace request is resent to the other members.
+const REPEAT: Duration = Duration::from_secs(5);
+/// The maximum duration of a trace.
+const TIME_MAX: Duration = Duration::from_secs(3_600);
+/// The maximum number of sessions in a packet trace. A trace that matches more is refused.
+const SESSIONS_MAX: usize = 16;
+/// How often the set of traced sessions is updated.
+const LOOK: Duration = Duration::from_secs(1);
+/// A new session triggers an earlier update, but updates are at least this far apart.
+const LOOK_MIN: Duration = Duration::from_millis(50);
+
+/// Starts a trace. It ends after `time`, or when the receiver is dropped.
+pub fn begin(
+    shared: &Arc<Shared>,
+    who: &str,
+    time: Duration,
+    with_packets: bool,
+) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
+    let parsed = why::meant(who)?;
+    if with_packets {
+        may_show_packets(shared, &parsed)?;
+    }
+    let time = time.min(TIME_MAX);
+    let (lines, heard) = mpsc::channel(WAITING);
+    let number = rand::random();
+    let tracer = &shared.table.published().tracer;
+    tracer.begin(number, parsed, time, lines).ok_or_else(|| {
+        let text = format!("{WATCHES_MAX} traces are already running; stop one of them");
+        ApiError::new(ErrorCode::Unavailable, text)
+    })?;
+    if with_packets {
+        tracer.add_packets(number);
+    }
+    let (operator, told) = mpsc::channel(1);
+    let (shared, who) = (shared.clone(), who.to_owned());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = pass_on(heard, &operator) => {}
+            () = sleep(time) => {}
+            () = operator.closed() => {}
+            never = ask_others(&shared, number, &who, with_packets) => match never {},
+        }
+        shared.table.published().tracer.end(number);
+    });
+    Ok(told)
+}
+
+fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
+    if !shared.config.load().history.trace_packets {
+        return Err(ApiError::new(
+            ErrorCode::NotAllowed,
+            "tracing of subscriber packets is disabled: set trace_packets = true in [history] on each node \
+             and reload",
+        ));
+    }
+    match search::best(shared, who, &Names::new()).len() {
+        0..=SESSIONS_MAX => Ok(()),
+        fit => Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!(
+                "{fit} sessions match, but packets can be traced for at most {SESSIONS_MAX}: specify a \
+                 single subscriber"
+            ),
+        )),
+    }
+}
+
+async fn pass_on(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
+    while let Some(line) = heard.recv().await {
+        let datagram = line.datagram.iter().fold(String::new(), |mut digits, octet| {
+            let _ = write!(digits, "{octet:02x}");
+            digits
+        });
+        let line = TraceLine {
+            at_unix_us: line.at_us,
+            node: line.node,
+            tunnel_id: line.tunnel as u16,
+            session_id: line.session as u16,
+            who: line.who,
+            text: line.text,
+            came: line.came,
+            datagram,
+            lac: line.lac,
+            local: line.local,
+        };
+        if operator.send(line).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn ask_others(shared: &Shared, number: u64, who: &str, with_packets: bool) -> Infallible {
+    loop {
+        if let Some(members) = &shared.members {
+            members.peers().order_all(&traces::encode_trace(number, who));
+            if with_packets {
+                members.peers().order_all(&traces::encode_packets(number));
+            }
+        }
+        sleep(REPEAT).await;
+    }
+}
+
+/// Sends trace lines to the members on which the traces were started. Spawn it as a task.
+pub async fn serve(shared: Arc<Shared>) {
+    let (Some(members), Some(mut outbox)) = (&shared.members, shared.table.published().tracer.outbox())
+    else {
+        return;
+    };
+    while let Some(told) = outbox.recv().await {
+        let order = traces::encode_line(told.number, &told.line);
+        members.peers().send_at_leisure(told.member, Frame::Order(order));
+    }
+}
+
+/// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
+/// a task.
+pub async fn serve_packets(shared: Arc<Shared>) {
+    let tap = shared.dataplane.tap();
+    let Some(mut copies) = tap.copies() else { return };
+    loop {
+        tap.choose(chosen(&shared).await);
+        let missed = tap.take_missed();
+        if missed > 0 {
+            shared.metrics.add(Counter::TracedMissed, missed);
+            note_missed(&shared.engine, missed);
+        }
+        let wait = async {
+            sleep(LOOK_MIN).await;
+            let _ = timeout(LOOK, tap.changed()).await;
+        };
+        tokio::pin!(wait);
+        loop {
+            tokio::select! {
+                () = &mut wait => break,
+                Some(copy) = copies.recv() => note_packet(&shared.engine, &copy),
+            }
+        }
+    }
+}
+
+/// Returns the active sessions that match a packet trace, or `None` if there is no such trace or packet
+/// tracing is disabled.
+async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
+    let tracer = &shared.table.published().tracer;
+    if !tracer.is_active() || !shared.config.load().history.trace_packets {
+        return None;
+    }
+    let whose = tracer.whose_packets();
+    if whose.is_empty() {
+        return None;
+    }
+    let shared = shared.clone();
+    let look = move || {
+        let there = whose.iter().flat_map(|who| {
+            let there = search::best(&shared, who, &Names::new()).into_iter();
+            there.take(SESSIONS_MAX)
+        });
+        there.map(|(ids, _)| ids).collect()
+    };
+    tokio::task::spawn_blocking(look).await.ok()
+}

@@ -1,0 +1,187 @@
+//! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
+//! events of the whole cluster, single sessions, and pages of search results.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use holdfast_management::api::{
+    ApiError, Backend, ClusterOrder, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, Target,
+    WhyReport,
+};
+use holdfast_monitoring::history::CallEvent;
+use holdfast_runtime::table::Common;
+use holdfast_service::top_sessions::Ranking;
+use holdfast_telemetry::names;
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
+
+use super::search::There;
+use super::{conditions, diagnosis, search, why};
+use crate::NodeBackend;
+use crate::backend::{listed, page_of};
+use crate::cluster::member_rpc::AllMembers;
+
+/// The console's search stops counting at this many matches, and reports "at least".
+const SEARCH_COUNTED: usize = 2_000;
+
+/// Something that happened to a call.
+#[derive(Debug)]
+pub enum CallChange {
+    Online(Box<SessionInfo>),
+    Ended(Box<PastCall>),
+    /// This many events were lost because the reader was too slow.
+    Missed(u64),
+}
+
+/// A stream of the logins and ended calls of the whole cluster.
+#[derive(Debug)]
+pub struct CallChanges {
+    backend: Arc<NodeBackend>,
+    events: broadcast::Receiver<CallEvent>,
+}
+
+impl AllMembers {
+    /// Returns the backend of this node.
+    pub fn backend(&self) -> &Arc<NodeBackend> {
+        &self.backend
+    }
+
+    /// The configuration, the counters and the session directory.
+    pub fn common(&self) -> &Common {
+        &self.backend.shared.common
+    }
+
+    /// All current problems, the newest first. `lacs` is the answer of [`Backend::lacs`].
+    pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
+        let backend = &*self.backend;
+        let (_, mut all) = conditions::of_node(&backend.shared, &backend.process);
+        if backend.shared.members.is_some() {
+            let cluster = backend.cluster(ClusterOrder::Show).await?;
+            // Skip this node's own conditions, which are already in the list.
+            all.extend(cluster.conditions.into_iter().filter(|it| it.node == 0));
+            let is_alive = |id| {
+                cluster
+                    .nodes
+                    .iter()
+                    .any(|node| node.id.get() == id && node.state == "alive")
+            };
+            all.extend(self.reported().into_iter().filter(|it| is_alive(it.node)));
+        }
+        let (sites, wires) = (backend.sites().await?, backend.pseudowires().await?);
+        all.extend(conditions::of_links(&backend.process, lacs, &sites, &wires));
+        all.sort_by_key(|it| Reverse(it.since_unix_s));
+        Ok(all)
+    }
+
+    /// Subscribes to future logins and ended calls.
+    pub fn follow_calls(&self) -> CallChanges {
+        CallChanges {
+            backend: self.backend.clone(),
+            events: self.backend.process.history.follow(),
+        }
+    }
+}
+
+impl NodeBackend {
+    /// One session with its diagnosis.
+    pub async fn session(&self, id: Target) -> Result<SessionInfo, ApiError> {
+        let there = match id {
+            Target::Session(tunnel, session) => self
+                .shared
+                .directory
+                .session(tunnel, session)
+                .map(|facts| ((tunnel, session), facts.row)),
+            Target::Tunnel(_) => None,
+        };
+        let there = there
+            .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist")))?;
+        self.update_counters().await;
+        let mut info = why::tell_of(&self.shared, &self.process)(&there);
+        diagnosis::add(&self.shared, &self.process, std::slice::from_mut(&mut info)).await;
+        Ok(info)
+    }
+
+    /// As [`Backend::why`], for a text that names a subscriber exactly, and optionally one of the subscriber's lines.
+    pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
+        let who = why::meant(text)?.exactly(line.map(names::bytes));
+        self.update_counters().await;
+        why::tell(&self.shared, &self.process, text, who).await
+    }
+
+    /// As [`Backend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered quickly too.
+    pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
+        let who = why::meant(text)?.stopping_at(SEARCH_COUNTED);
+        why::tell(&self.shared, &self.process, text, who).await
+    }
+
+    /// A page of the sessions that match a search text, in the order of their IDs.
+    pub async fn find_page(
+        &self,
+        who: &str,
+        after: Option<Target>,
+        limit: usize,
+    ) -> Result<Page<SessionInfo>, ApiError> {
+        self.with_sessions(Some(who), None, move |node, found| {
+            let published = node.shared.table.published();
+            node.page(
+                &page_of(found, after, limit),
+                limit,
+                (published.table_ms(), published.elapsed_ms()),
+            )
+        })
+        .await
+    }
+
+    /// The top sessions among those that match a search text, or else those of a user, or else all.
+    pub async fn rank(
+        &self,
+        who: Option<&str>,
+        user: Option<&str>,
+        mut ranking: Ranking,
+    ) -> Result<Vec<SessionInfo>, ApiError> {
+        self.with_sessions(who, user, move |node, found| {
+            let all = found.iter().map(why::tell_of(&node.shared, &node.process));
+            all.for_each(|info| ranking.add(info));
+            ranking.finish()
+        })
+        .await
+    }
+
+    /// Selects sessions and does `work` with them, on a thread that may block.
+    async fn with_sessions<T: Send + 'static>(
+        &self,
+        who: Option<&str>,
+        user: Option<&str>,
+        work: impl FnOnce(&Self, Vec<There>) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let search = match who {
+            Some(who) => Some((why::meant(who)?, why::connecting_as(&self.shared, who).await?)),
+            None => None,
+        };
+        let (node, user) = (self.clone(), user.map(names::bytes));
+        self.update_counters().await;
+        why::blocking(move || {
+            let found = match search {
+                Some((who, names)) => search::all_best(&node.shared, &who, &names),
+                None => listed(&node.shared, user.as_deref()),
+            };
+            Ok(work(&node, found))
+        })
+        .await
+    }
+}
+
+impl CallChanges {
+    /// Waits for the next event. Returns `None` when the node stops.
+    pub async fn next(&mut self) -> Option<CallChange> {
+        let NodeBackend { shared, process, .. } = &*self.backend;
+        Some(match self.events.recv().await {
+            Ok(CallEvent::Online(ids, row)) => {
+                CallChange::Online(why::tell_of(shared, process)(&(ids, row)).into())
+            }
+            Ok(CallEvent::Ended(record)) => CallChange::Ended(why::past_call(&record).into()),
+            Ok(CallEvent::Missed(count)) | Err(RecvError::Lagged(count)) => CallChange::Missed(count),
+            Err(RecvError::Closed) => return None,
+        })
+    }
+}

@@ -1,0 +1,421 @@
+//! `holdfast why`: which subscribers are online, connecting or offline, and why.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::{SessionRow, TunnelState};
+use holdfast_control::actors::context::Shared;
+use holdfast_io::clock;
+use holdfast_lns::rows::ethernet::listed_as;
+use holdfast_lns::rows::session_kind::is_connecting;
+use holdfast_management::api::{
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo, Target,
+    WhyReport,
+};
+use holdfast_management::support::{Identity, LineIds, Match, Term, Who, disconnect_reasons, is_same_user};
+use holdfast_monitoring::history::{Matches, Reader, Record};
+use holdfast_monitoring::watchers::fitness;
+use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_runtime::members::call_history;
+use holdfast_runtime::members::diagnostic_queries::Question;
+use holdfast_runtime::members::fitness::Lack;
+use holdfast_runtime::table::ended_calls::Event;
+use holdfast_runtime::table::indexes::directory::{SessionFacts, TunnelFacts};
+use holdfast_telemetry::names;
+use tokio::sync::oneshot;
+
+use super::local_diagnosis::SESSIONS_MAX as SHOWN;
+use super::search::{self, FOUND_MAX as COUNTED, Names, There};
+use super::subscribers::{self, Call};
+use super::{diagnosis, session_info, sites};
+use crate::backend::Process;
+
+/// Parses an operator's search text.
+pub(crate) fn meant(who: &str) -> Result<Who, ApiError> {
+    who.parse()
+        .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
+}
+
+/// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
+/// of the sessions.
+pub async fn tell(
+    shared: &Arc<Shared>,
+    process: &Arc<Process>,
+    text: &str,
+    who: Who,
+) -> Result<WhyReport, ApiError> {
+    let names = connecting_as(shared, text).await?;
+    let (node, own, mut history) = (shared.clone(), process.clone(), process.history.reader().await);
+    let mut report =
+        blocking(move || look(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
+    diagnosis::add(shared, process, &mut report.sessions).await;
+    diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
+    // If the call has a user name by now, it belongs to another user. Otherwise it would have matched.
+    report.unnamed_session.take_if(|session| !session.user.is_empty());
+    Ok(report)
+}
+
+/// The calls of all nodes that are not online yet and whose user name matches.
+pub(crate) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
+    let node = shared.clone();
+    if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting)))
+        .await?
+        .is_empty()
+    {
+        return Ok(Names::new());
+    }
+    let question = Question {
+        who: who.to_owned(),
+        ..Question::default()
+    };
+    let calls = diagnosis::ask_all(shared, &question).await.observations;
+    Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
+}
+
+/// Returns all stored data about a user.
+pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
+    let user = names::bytes(user);
+    let (series, series_more) = super::quality::export(&process.quality, &user).await;
+    let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
+    blocking(move || {
+        let name = user.as_slice();
+        let there = of_user(&shared, name, COUNTED);
+        let past = history.of_user(name).map_err(unreadable)?;
+        Ok(WhyReport {
+            now_unix_s: clock::unix().as_secs(),
+            sessions: there.iter().map(tell_of(&shared, &process)).collect(),
+            sessions_total: there.len() as u64,
+            past: past.iter().map(past_call).collect(),
+            series,
+            series_more,
+            ..WhyReport::default()
+        })
+    })
+    .await
+}
+
+/// Which subscriber had an address at a time.
+pub async fn holder(
+    shared: &Arc<Shared>,
+    process: &Arc<Process>,
+    address: IpAddr,
+    at_unix_s: u64,
+) -> Result<HolderReport, ApiError> {
+    if at_unix_s > clock::unix().as_secs() + 1 {
+        let text = "that time is in the future; check the date and the time zone";
+        return Err(ApiError::new(ErrorCode::BadRequest, text));
+    }
+    let (shared, history) = (shared.clone(), process.history.reader().await);
+    blocking(move || super::address_history::find(&shared, &history, address, at_unix_s).map_err(unreadable))
+        .await
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|error| Err(ApiError::new(ErrorCode::Internal, error.to_string())))
+}
+
+fn unreadable(error: io::Error) -> ApiError {
+    let text = format!("cannot read the call history: {error}");
+    ApiError::new(ErrorCode::Internal, text)
+}
+
+/// Returns the sessions and past calls that match best. `is_configured` is true if the text names a site or a
+/// pseudowire.
+fn best(
+    shared: &Shared,
+    history: &mut Reader,
+    (who, names): (&Who, &Names),
+    is_configured: bool,
+) -> io::Result<(Vec<There>, Matches)> {
+    for quality in Match::BEST_FIRST {
+        let there = search::matching(shared, who, names, quality);
+        let past = history.matching(who, quality, SHOWN)?;
+        if is_configured || !there.is_empty() || !past.records.is_empty() {
+            return Ok((search::ordered(there), past));
+        }
+    }
+    Ok(Default::default())
+}
+
+fn look(
+    shared: &Shared,
+    process: &Process,
+    history: &mut Reader,
+    who: &Who,
+    names: &Names,
+) -> io::Result<WhyReport> {
+    let site = site(shared, who);
+    let pseudowire = pseudowire(shared, process, who);
+    let (there, past) = best(
+        shared,
+        history,
+        (who, names),
+        site.is_some() || pseudowire.is_some(),
+    )?;
+    let current = there.iter().map(|(ids, row)| match is_connecting(row) {
+        true => Call::Connecting(search::identity(*ids, row, names)),
+        false => Call::Online(search::identity(*ids, row, names)),
+    });
+    let calls = current.chain(past.subscribers.values().map(Call::Past));
+    let (subscribers, subscribers_total) = subscribers::of(calls.collect(), SHOWN);
+    let newest = past.records.first();
+    let together = newest.map(|newest| history.together(newest)).transpose()?;
+    let sessions: Vec<SessionInfo> = there.iter().take(SHOWN).map(tell_of(shared, process)).collect();
+    let last = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
+    let elsewhere = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
+    let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
+    let later = last
+        .map(|last| history.later_unnamed(last))
+        .transpose()?
+        .flatten();
+    let turned_away = history.turned_away()?;
+    let turned_away = turned_away.iter().filter(|lac| !has_tunnel(shared, lac));
+    Ok(WhyReport {
+        now_unix_s: clock::unix().as_secs(),
+        subscribers,
+        subscribers_total,
+        subscribers_more: past.has_more_subscribers || there.len() == COUNTED.min(who.enough()),
+        site,
+        pseudowire,
+        unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),
+        unnamed_call: later.as_ref().map(past_call),
+        sessions_total: there.len() as u64,
+        elsewhere: elsewhere.iter().map(tell_of(shared, process)).collect(),
+        hindrances: hindrances(shared, process, &sessions),
+        sessions,
+        past: past.records.iter().map(past_call).collect(),
+        past_more: past.more,
+        together: together.unwrap_or_default(),
+        since_unix_s: history.since_ms()?.map(|since| since / 1_000),
+        turned_away: turned_away.map(past_call).collect(),
+        ..WhyReport::default()
+    })
+}
+
+/// The `[[site]]` that has this name. One that has never come up has no session and no history.
+fn site(shared: &Shared, who: &Who) -> Option<SiteInfo> {
+    let is_meant = |site: &SiteInfo| {
+        who.matches(&Identity {
+            site: &site.name,
+            ..Identity::default()
+        }) == Some(Match::Name)
+    };
+    sites::tell(shared, shared.table.published().elapsed_ms())
+        .into_iter()
+        .find(is_meant)
+}
+
+/// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
+fn pseudowire(shared: &Shared, process: &Process, who: &Who) -> Option<EthernetInfo> {
+    let is_name = |name: &str| {
+        who.matches(&Identity {
+            site: name,
+            ..Identity::default()
+        }) == Some(Match::Name)
+    };
+    let config = shared.config.load();
+    let wire = config
+        .pseudowires
+        .iter()
+        .find(|wire| is_name(&wire.name) || is_name(&listed_as(&wire.name)))?;
+    Some(super::pseudowires::info(
+        shared,
+        &process.checkpoint,
+        &config,
+        wire,
+        shared.table.published().elapsed_ms(),
+    ))
+}
+
+/// A call from this line that is not online yet.
+fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
+    let is_meant =
+        |_, facts: &SessionFacts| line.is_known() && facts.is_connecting && LineIds::of(&facts.row) == line;
+    shared.directory.select(1, is_meant).pop()
+}
+
+/// Returns whether a LAC that was rejected has since established a tunnel.
+fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
+    let serves = |tunnel: &TunnelFacts| {
+        let is_same = Some(tunnel.peer.ip()) == lac.lac_address()
+            && (lac.lac.is_empty() || *tunnel.host_name == *lac.lac);
+        is_same && tunnel.state == TunnelState::Established
+    };
+    !shared.directory.tunnels_where(serves).is_empty()
+}
+
+/// Returns the problems of the nodes that serve these sessions, or those of this node if there are no
+/// sessions.
+fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> Vec<String> {
+    let me = shared.config.load().node.id;
+    // A frozen node's ownership information is outdated.
+    let is_frozen = shared.table.published().frozen().is_some();
+    let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
+    let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
+    let ours = ours.filter(|one| !matches!(one, Hindrance::Unfit(_)));
+    // Without a quorum, this node serves all sessions, whichever node owns them.
+    let riding =
+        holdfast_monitoring::watchers::ride_through::condition(shared).map(|condition| condition.text);
+    riding
+        .into_iter()
+        .chain(ours.map(|one| one.text()))
+        .chain(lost_ways(shared, sessions))
+        .chain(lacks(shared, sessions))
+        .collect()
+}
+
+/// Returns the missing resources on any member that affect this subscriber: a filter that the sessions use
+/// or, without a session, anything that a login needs.
+fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
+    let config = shared.config.load();
+    let nodes: BTreeSet<NodeId> = config
+        .members
+        .iter()
+        .map(|member| member.id)
+        .chain([config.node.id])
+        .collect();
+    let matters = |lack: &Lack| match lack {
+        _ if sessions.is_empty() => lack.affects_tunnels(),
+        Lack::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
+        _ => false,
+    };
+    let of_node = |node| {
+        let lacks = fitness::lacks(shared, node).into_iter().filter(matters);
+        lacks.map(move |lack| lack.text(format_args!("node {node}")))
+    };
+    nodes.into_iter().flat_map(of_node).collect()
+}
+
+/// Returns a warning for each other owner of these sessions that has no route to the core or the LACs.
+fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
+    let Some(members) = &shared.members else {
+        return Vec::new();
+    };
+    let me = shared.config.load().node.id;
+    let owners: BTreeSet<NodeId> = sessions.iter().map(|session| session.owner).collect();
+    let others = owners.into_iter().filter(|owner| *owner != me);
+    let told = |owner: NodeId| {
+        let ways = members.ways(owner);
+        let ends = [(ways.core, "core"), (ways.lacs, "LACs")];
+        let lost = ends.into_iter().find(|(way, _)| !way.is_sure());
+        lost.map(|(_, end)| {
+            format!(
+                "node {owner}, which serves the session, has no route to the {end}: check its routing table \
+                 (ip route)"
+            )
+        })
+    };
+    others.filter_map(told).collect()
+}
+
+/// Deletes a user's stored data on all members.
+pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError> {
+    let name = &names::bytes(user)[..];
+    if name.is_empty() {
+        return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
+    }
+    let (told, forgotten) = oneshot::channel();
+    let order = Event::Forget(name.to_vec(), Some(told));
+    shared.table.published().calls_over.note(&shared.metrics, order);
+    let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
+        members.peers().order_all(&call_history::encode_forget(name));
+        let (me, connected) = (shared.config.load().node.id, members.peers().connected());
+        let all = members.group().all().into_iter();
+        all.filter(|node| *node != me && !connected.contains(node))
+            .collect()
+    });
+    let calls = forgotten.await.map_err(|_| {
+        let text = "the call history is busy recording calls; run the command again";
+        ApiError::new(ErrorCode::Unavailable, text)
+    })?;
+    let calls = calls.map_err(|text| ApiError::new(ErrorCode::Internal, text))?;
+    Ok(Reply::Forgotten {
+        calls,
+        sessions: of_user(shared, name, COUNTED).len() as u64,
+        missing,
+    })
+}
+
+/// One session by its IDs, or the sessions that match best. A single session comes with its diagnosis.
+pub async fn find(
+    shared: &Arc<Shared>,
+    process: &Arc<Process>,
+    text: &str,
+) -> Result<Vec<SessionInfo>, ApiError> {
+    let who = meant(text)?;
+    // A calling number or a circuit ID may look like IDs, too.
+    let by_ids = match text.parse() {
+        Ok(Target::Session(tunnel, session)) => {
+            let facts = shared.directory.session(tunnel, session);
+            facts.map(|facts| vec![((tunnel, session), facts.row)])
+        }
+        _ => None,
+    };
+    let names = match by_ids {
+        Some(_) => Names::new(),
+        None => connecting_as(shared, text).await?,
+    };
+    let (node, own) = (shared.clone(), process.clone());
+    let search = move || {
+        let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names));
+        Ok(there.iter().map(tell_of(&node, &own)).collect())
+    };
+    let mut found: Vec<SessionInfo> = blocking(search).await?;
+    if found.len() == 1 {
+        diagnosis::add(shared, process, &mut found).await;
+    }
+    Ok(found)
+}
+
+pub(crate) fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo {
+    let published = shared.table.published();
+    let now = (published.table_ms(), published.elapsed_ms());
+    move |(ids, row)| session_info::tell(shared, &process.checkpoint, *ids, row, now)
+}
+
+/// Returns up to `most` sessions of one user.
+fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
+    let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
+    let term = [Term::name(name)];
+    shared.directory.select(most, |_, facts| {
+        facts.terms.may_contain(&term) && is_meant(&facts.row)
+    })
+}
+
+pub(crate) fn past_call(record: &Record) -> PastCall {
+    let why = record.why();
+    let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
+    PastCall {
+        over_unix_s: record.over_ms / 1_000,
+        lasted_seconds: record.lasted_ms / 1_000,
+        online_seconds: record.was_online().then_some(record.online_ms / 1_000),
+        user: names::text(&record.user),
+        calling_number: names::text(&record.calling_number),
+        circuit_id: names::text(&record.circuit_id),
+        remote_id: names::text(&record.remote_id),
+        site: record.site.clone(),
+        lac: names::text(&record.lac),
+        lac_address: record
+            .lac_address()
+            .map_or_else(String::new, |address| address.to_string()),
+        address: record.address().map(|address| address.to_string()),
+        link_prefix,
+        delegated_prefix,
+        rx_octets: record.rx_octets,
+        tx_octets: record.tx_octets,
+        mru: record.mru,
+        policy: record.policy.clone(),
+        acct_session_id: record.session.clone(),
+        why: disconnect_reasons::key(why, &record.detail),
+        cause: record.cause(),
+        side: disconnect_reasons::words(why).side.key().to_owned(),
+        side_text: disconnect_reasons::place(why).to_owned(),
+        remedy: disconnect_reasons::remedy(why, &record.detail).to_owned(),
+    }
+}

@@ -1,0 +1,55 @@
+//! Carries the time of each session's last packet across a promotion. A call that was cleared during the outage is
+//! billed up to that time, which is otherwise only in memory.
+//!
+//! The times are since boot, so the file is valid only together with the promotion's marker.
+
+use std::fs;
+use std::path::Path;
+
+use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_runtime::table::indexes::directory::Directory;
+
+const LOG_TARGET: &str = "holdfast::recovery::last_heard";
+
+const FILE: &str = "last-heard";
+
+/// Tunnel ID, session ID, and milliseconds since boot.
+type Entry = (u16, u16, u64);
+
+/// The time of each session's last packet, as saved by the previous process.
+#[derive(Debug, Default)]
+pub struct LastHeard(Vec<Entry>);
+
+impl LastHeard {
+    /// Writes the file. It is not synced, because it is of no use after a reboot.
+    pub fn save(data_dir: &Path, directory: &Directory) {
+        let mut entries: Vec<Entry> = Vec::new();
+        directory.for_each_session(|(tunnel, session), facts| {
+            let heard = facts.shared.last_received();
+            entries.extend(heard.map(|at| (tunnel.get(), session.get(), at.as_millis() as u64)));
+        });
+        let text = serde_json::to_vec(&entries).expect("the entries are plain numbers");
+        if let Err(error) = fs::write(data_dir.join(FILE), text) {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot save when the sessions were last active; calls that were cleared during the outage are billed only up to its start");
+        }
+    }
+
+    /// Reads and removes the file. Without it, some sessions are billed for less time.
+    pub(super) fn take(data_dir: &Path) -> Self {
+        let text = fs::read(data_dir.join(FILE)).unwrap_or_default();
+        // If the removal fails, the next promotion overwrites the file.
+        let _ = fs::remove_file(data_dir.join(FILE));
+        Self(serde_json::from_slice(&text).unwrap_or_default())
+    }
+
+    /// Copies the saved times into the sessions. Call this after the directory has been filled.
+    pub fn restore(self, directory: &Directory) {
+        for (tunnel, session, heard_ms) in self.0 {
+            let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
+            let facts = ids.and_then(|(tunnel, session)| directory.session(tunnel, session));
+            if let Some(facts) = facts.filter(|facts| facts.shared.last_received().is_none()) {
+                facts.shared.note_received(heard_ms);
+            }
+        }
+    }
+}

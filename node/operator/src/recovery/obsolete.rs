@@ -1,0 +1,113 @@
+//! Marks the data directory as obsolete when the cluster was recovered without this node.
+//!
+//! Such a node exits, and its supervisor restarts it. If it had been promoted too, it needs no quorum, and
+//! would serve from its obsolete table whenever the other node is unreachable. A marker file prevents that.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::log::LOCK_FILE;
+use holdfast_config::Config;
+use holdfast_runtime::peers::{Frame, Hello, PeerEvents};
+
+use super::hold_down;
+
+const LOG_TARGET: &str = "holdfast::recovery::obsolete";
+
+/// The file is empty, so that it fits on a full disk.
+const MARKER: &str = "obsolete";
+
+/// Whether a member has reported that this data directory is obsolete.
+pub fn is_marked(data_dir: &Path) -> bool {
+    data_dir.join(MARKER).exists()
+}
+
+/// Returns an error message if this node's data is obsolete, so that the node must not serve without other
+/// members.
+pub fn refusal(config: &Config) -> Option<String> {
+    let (node, data_dir) = (config.node.id, &config.node.data_dir);
+    is_marked(data_dir).then(|| {
+        format!(
+            "the cluster was recovered without this node, so this node's data is obsolete. Set [cluster] join \
+             = true, restart this node, and run \"holdfast cluster add {node}\" on the other node. Only if \
+             that node is permanently lost, delete {} to use the obsolete data",
+            data_dir.join(MARKER).display()
+        )
+    })
+}
+
+/// Moves an obsolete session table into a backup directory, if the node is configured to join a cluster. The traffic
+/// counters stay, because the other members add them to the sessions' totals.
+///
+/// # Errors
+/// The data directory is in use or cannot be written.
+pub fn set_aside(config: &Config) -> Result<(), String> {
+    let data_dir = &config.node.data_dir;
+    let joins = config.cluster.as_ref().is_some_and(|it| it.join || it.automatic);
+    if !joins || !is_marked(data_dir) {
+        return Ok(());
+    }
+    let backup = move_table(data_dir).map_err(|error| {
+        format!(
+            "cannot move the obsolete session table in {} aside: {error}; check that the directory is \
+             writable and that no other daemon uses it",
+            data_dir.display()
+        )
+    })?;
+    tracing::warn!(
+        target: LOG_TARGET,
+        backup = %backup.display(),
+        "moved the obsolete session table aside; this node joins the cluster as a new member"
+    );
+    Ok(())
+}
+
+pub(super) fn unmark(data_dir: &Path) -> io::Result<()> {
+    super::remove_file(data_dir, MARKER)
+}
+
+/// Moves the table's files to a backup directory. The marker is removed last, so the next start completes an
+/// interrupted move.
+fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
+    let lock = File::open(data_dir.join(LOCK_FILE))?;
+    lock.try_lock()?;
+    let backup = super::save_table(data_dir, |from, to| fs::rename(from, to))?;
+    super::remove_file(data_dir, hold_down::FILE)?;
+    unmark(data_dir)?;
+    Ok(backup)
+}
+
+/// Wraps a peer event handler, and writes the marker file before the event that makes the daemon exit.
+#[derive(Debug)]
+pub struct Marking<E> {
+    pub events: E,
+    pub data_dir: PathBuf,
+}
+
+impl<E: PeerEvents> PeerEvents for Marking<E> {
+    fn on_frame(&self, from: NodeId, frame: Frame) {
+        self.events.on_frame(from, frame);
+    }
+
+    fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
+        self.events.on_datagram(from, octets);
+    }
+
+    fn on_up(&self, node: NodeId, hello: Hello) {
+        self.events.on_up(node, hello);
+    }
+
+    fn on_down(&self, node: NodeId, refused: bool) {
+        self.events.on_down(node, refused);
+    }
+
+    fn on_superseded(&self, node: NodeId) {
+        // Not synced, so that a stalled disk does not delay the exit.
+        if let Err(error) = File::create(self.data_dir.join(MARKER)) {
+            tracing::error!(target: LOG_TARGET, "cannot mark the data directory as obsolete: {error}; move it away by hand");
+        }
+        self.events.on_superseded(node);
+    }
+}

@@ -1,0 +1,33 @@
+//! Periodically sends the node's status and watchdog keepalives to the service manager.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_io::process::service_manager;
+use holdfast_monitoring::http::Pages;
+
+use super::health::Watched;
+
+/// How often the health is checked. This is several times within any reasonable watchdog timeout.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Reports the node's health to the service manager. Never returns, so spawn it as a task.
+pub async fn keep(watched: Arc<Watched>) {
+    let is_watched = service_manager::watchdog().is_some();
+    let mut said = String::new();
+    loop {
+        let reasons = watched.unready().await;
+        let text = match reasons.first() {
+            None => "ready",
+            Some(reason) => reason,
+        };
+        if *text != said {
+            service_manager::status(text);
+            text.clone_into(&mut said);
+        }
+        if is_watched && watched.unwell().await.is_empty() {
+            service_manager::alive();
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

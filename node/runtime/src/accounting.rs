@@ -1,0 +1,437 @@
+//! Delivers RADIUS accounting records. One task reads the session table's outbox and sends what the state
+//! machines in [`holdfast_aaa::accounting`] select.
+//!
+//! ```text
+//!   table thread --new records--> DeliveryTask --Send--> RADIUS client --outcome--> DeliveryTask
+//!         ^                          |  |
+//!         +--Acknowledge, Finalize---+  +--final counters of ended sessions--> other members
+//! ```
+//!
+//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only
+//! reports to the other members how much it has forwarded, because a Stop record carries the sum over all
+//! nodes.
+
+mod client;
+pub mod counter_checkpoint;
+mod interims;
+mod relay;
+mod routing;
+mod servers;
+pub mod shutdown;
+mod stops;
+mod table_queries;
+
+pub use client::{Courier, Delivery, Outcome};
+pub use counter_checkpoint::Checkpoint;
+pub use routing::Routed;
+pub use servers::{Servers, interim_interval_s};
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_aaa::accounting::sender::{Command, Notice};
+use holdfast_aaa::accounting::{Closing, Key, Sender, server_group};
+use holdfast_cluster::Epoch;
+use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
+use holdfast_cluster::limits::outbox_max;
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+use holdfast_config::values::duration;
+use holdfast_io::clock;
+use holdfast_protocol::Group;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::throttled;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
+
+use self::table_queries::{Due, Page};
+use crate::members::topics::Topic;
+use crate::table::{Common, ReplyTo};
+use crate::traffic::Totals;
+
+const LOG_TARGET: &str = "holdfast::accounting";
+
+/// How often the task polls for events without a notification: due Interim-Updates and changes of group
+/// ownership.
+const TURN: Duration = Duration::from_millis(250);
+
+/// The minimum interval between reads of the outbox, so that new records are batched.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// How long to wait for the result of a proposal.
+const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Maximum `Finalize` commands in flight. They have priority over the commands of calls, and must not starve
+/// those.
+const FINALIZING_MAX: usize = 2;
+
+/// The result of a background job of the delivery task.
+enum Done {
+    Sent(Key, Outcome),
+    Acknowledged(Vec<u64>, bool),
+    /// The members were asked for the counters of these Stops; `false` if too few answered.
+    Gathered(Vec<u64>, bool),
+    Finalized(Vec<(u64, Told)>),
+    /// See [`Checkpoint::interim_totals`].
+    Counted(Vec<Due>, Option<Vec<Totals>>),
+}
+
+/// The state of a Stop record in the table after its final counters were proposed.
+enum Told {
+    Final(Arc<Owed>),
+    /// The counters were not stored.
+    Nothing,
+    Gone,
+}
+
+/// The state of the task that delivers accounting records.
+struct DeliveryTask {
+    common: Common,
+    checkpoint: Arc<Checkpoint>,
+    courier: Arc<dyn Courier>,
+    sender: Sender,
+    closing: Closing,
+    /// See [`FINALIZING_MAX`].
+    finalizing: usize,
+    /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
+    /// them in order.
+    is_counting: bool,
+    /// The sequence number of the first unread outbox record.
+    cursor: u64,
+    /// When the outbox was last read, as time since boot.
+    looked_at: Duration,
+    /// Whether the outbox has new records since the last read.
+    has_news: bool,
+    /// The epoch of each group that this node owned at the last check.
+    epochs: Vec<Option<Epoch>>,
+    epochs_changed_at: Duration,
+    /// Whether an Accounting-On may still have to be sent.
+    may_begin: bool,
+    /// Signals the first session's start. This cancels a pending Accounting-On, which would end that session
+    /// at the server.
+    begun: watch::Sender<bool>,
+    dropped: Option<u64>,
+    silent: Vec<String>,
+    work: JoinSet<Done>,
+}
+
+/// Delivers accounting records until the node stops.
+pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn Courier>) {
+    if let Some(members) = &common.members {
+        members.topics().listen(
+            Topic::LastHeard,
+            common.table.published().accounting.stop_times.clone(),
+        );
+    }
+    let mut task = DeliveryTask {
+        common: common.clone(),
+        checkpoint,
+        courier,
+        sender: Sender::default(),
+        closing: Closing::default(),
+        finalizing: 0,
+        is_counting: false,
+        cursor: 0,
+        looked_at: Duration::ZERO,
+        has_news: true,
+        epochs: vec![None; 256],
+        epochs_changed_at: Duration::ZERO,
+        may_begin: true,
+        begun: watch::Sender::new(false),
+        dropped: None,
+        silent: Vec::new(),
+        work: JoinSet::new(),
+    };
+    loop {
+        task.turn().await;
+        let wait = task.patience();
+        tokio::select! {
+            () = common.table.published().accounting.news() => task.has_news = true,
+            Some(done) = task.work.join_next() => match done {
+                Ok(done) => task.on_done(done),
+                Err(error) => tracing::error!(
+                    target: LOG_TARGET,
+                    %error,
+                    "an accounting task panicked; its work is retried after the node restarts"
+                ),
+            },
+            () = tokio::time::sleep(wait) => {}
+        }
+        // Handle all other finished jobs in the same iteration.
+        while let Some(Ok(done)) = task.work.try_join_next() {
+            task.on_done(done);
+        }
+    }
+}
+
+impl DeliveryTask {
+    fn patience(&self) -> Duration {
+        let now = clock::since_boot();
+        let look = self.looked_at + if self.has_news { LOOK } else { TURN };
+        let deadlines = [
+            Some(look),
+            self.sender.poll_timeout(),
+            self.closing
+                .poll_timeout()
+                .filter(|_| self.finalizing < FINALIZING_MAX),
+        ];
+        let next = deadlines.into_iter().flatten().min();
+        next.map_or(TURN, |at| {
+            at.saturating_sub(now).clamp(Duration::from_millis(1), TURN)
+        })
+    }
+
+    async fn turn(&mut self) {
+        self.follow_groups();
+        self.follow_configuration();
+        let now = clock::since_boot();
+        if now >= self.looked_at + if self.has_news { LOOK } else { TURN } {
+            (self.looked_at, self.has_news) = (now, false);
+            self.read_outbox().await;
+            self.make_interims().await;
+        }
+        self.close_stops();
+        self.finalize_stops();
+        let now = clock::since_boot();
+        while let Some(command) = self.sender.poll_output(now) {
+            self.carry_out(command);
+        }
+        self.count();
+    }
+
+    async fn read_outbox(&mut self) {
+        for sequence in self.common.table.published().accounting.take_lost() {
+            self.sender.forget(sequence);
+        }
+        while let Some(page) = table_queries::page(&self.common.table, self.cursor).await {
+            let is_last = page.is_last;
+            self.on_page(page);
+            if is_last {
+                break;
+            }
+        }
+    }
+
+    /// Handles changes of group ownership: rereads the outbox for gained groups, and drops the records of
+    /// lost groups.
+    fn follow_groups(&mut self) {
+        let published = self.common.table.published();
+        let epochs: Vec<_> = Group::all().map(|group| published.own_epoch(group)).collect();
+        if epochs == self.epochs {
+            return;
+        }
+        (self.epochs, self.epochs_changed_at) = (epochs, clock::since_boot());
+        self.sender.retain(|tunnel| published.owns(tunnel));
+        self.closing
+            .forget(|sequence| !self.sender.wants_traffic(sequence));
+        (self.cursor, self.has_news) = (0, true);
+    }
+
+    fn follow_configuration(&self) {
+        let desk = &self.common.table.published().accounting;
+        if desk.set_interval(self.courier.interim_interval_s()) {
+            let published = self.common.clone();
+            // If the table's queue is full, the new interval applies from each session's next change.
+            self.common
+                .table
+                .query(move |table| published.table.published().accounting.rebuild(table));
+        }
+    }
+
+    fn on_page(&mut self, page: Page) {
+        let now = clock::since_boot();
+        self.sender.forget_before(page.first);
+        self.begin(&page);
+        for owed in &page.records {
+            self.closing.note_record(now, owed);
+            if self.common.table.published().owns(owed.tunnel) {
+                self.owe(now, owed);
+            }
+        }
+        self.cursor = page.next;
+        self.closing.seen(page.next);
+        self.common
+            .metrics
+            .set_current(Limit::AccountingOutbox, page.length as u64);
+        self.note_dropped(page.dropped);
+    }
+
+    fn owe(&mut self, now: Duration, owed: &Arc<Owed>) {
+        let group = server_group(&owed.session)
+            .filter(|group| self.courier.accounts(group) || self.courier.is_backlog(owed));
+        self.sender.owe(now, owed, group);
+        self.closing.request_counters(now, &self.sender, owed.sequence);
+    }
+
+    /// Sends Accounting-On once, if this node is the leader and the cluster has never had an accounting
+    /// record.
+    fn begin(&mut self, page: &Page) {
+        if page.next_owed > 0 && self.may_begin {
+            self.may_begin = false;
+            self.begun.send_replace(true);
+        }
+        if self.may_begin && self.common.table.published().leads() {
+            self.may_begin = false;
+            for group in self.courier.groups() {
+                self.sender.announce(&group, clock::unix().as_secs());
+            }
+        }
+    }
+
+    fn note_dropped(&mut self, dropped: u64) {
+        let new = dropped.saturating_sub(self.dropped.replace(dropped).unwrap_or(dropped));
+        if new > 0 {
+            self.common.metrics.add(Counter::AccountingDropped, new);
+            self.common.metrics.hit(Limit::AccountingOutbox);
+            throttled!(
+                error,
+                target: LOG_TARGET,
+                dropped = new,
+                bound = outbox_max(self.common.table.published().version()),
+                "accounting records are lost: the queue is full because no server has acknowledged them; \
+                 the subscriber lines with the most pending records lose their oldest records first"
+            );
+        }
+    }
+
+    fn carry_out(&mut self, command: Command) {
+        match command {
+            Command::Send { key, group, request } => {
+                let delivery = self.courier.deliver(&group, request);
+                let begun = matches!(key, Key::On(_)).then(|| self.begun.subscribe());
+                self.work.spawn(async move {
+                    let outcome = match begun {
+                        None => delivery.await,
+                        Some(mut begun) => tokio::select! {
+                            outcome = delivery => outcome,
+                            _ = begun.wait_for(|begun| *begun) => Outcome::Cancelled,
+                        },
+                    };
+                    Done::Sent(key, outcome)
+                });
+            }
+            Command::Acknowledge(sequences) => {
+                let acknowledge = Acknowledge {
+                    sequences: sequences.clone(),
+                };
+                let verdict = self.propose(acknowledge.into());
+                self.work
+                    .spawn(async move { Done::Acknowledged(sequences, verdict.await) });
+            }
+        }
+    }
+
+    /// Proposes a command and returns whether the table accepted it. A timeout also gives `false`.
+    fn propose(&self, command: ExtendedCommand) -> impl Future<Output = bool> + Send + use<> {
+        let (reply, verdict) = oneshot::channel();
+        self.common
+            .table
+            .propose_extended(ReplyTo::Waiter(reply), command);
+        async move {
+            let verdict = tokio::time::timeout(VERDICT_PATIENCE, verdict).await;
+            matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
+        }
+    }
+
+    fn on_done(&mut self, done: Done) {
+        let now = clock::since_boot();
+        match done {
+            Done::Sent(key, Outcome::Confirmed) => self.sender.answered(now, key),
+            Done::Sent(key, Outcome::Unanswered) => self.sender.unanswered(now, key),
+            Done::Sent(key, Outcome::Cancelled) => self.sender.cancelled(key),
+            Done::Sent(key, Outcome::Discarded) => self.sender.discarded(now, key),
+            Done::Sent(key, Outcome::Impossible(why)) => {
+                self.common.metrics.count(Counter::AccountingImpossible);
+                throttled!(
+                    error,
+                    target: LOG_TARGET,
+                    record = match key {
+                        Key::On(_) => "Accounting-On",
+                        Key::Owed(_) => "Start or Stop",
+                        Key::Interim(_) => "Interim-Update",
+                    },
+                    %why,
+                    "cannot encode an accounting record; the record is skipped"
+                );
+                self.sender.answered(now, key);
+            }
+            Done::Acknowledged(sequences, accepted) => self.sender.acknowledged(now, &sequences, accepted),
+            Done::Gathered(sequences, is_complete) => self.on_gathered(now, sequences, is_complete),
+            Done::Counted(due, totals) => self.send_interims(due, totals),
+            Done::Finalized(told) => {
+                self.finalizing -= 1;
+                told.into_iter().for_each(|(sequence, told)| match told {
+                    Told::Final(last) => self.sender.finalize_from(&last),
+                    Told::Nothing => self.closing.request_counters(now, &self.sender, sequence),
+                    Told::Gone => self.sender.forget(sequence),
+                });
+            }
+        }
+    }
+
+    fn count(&mut self) {
+        let tally = self.sender.take_tally();
+        for (counter, by) in [
+            (Counter::AccountingDelivered, tally.delivered),
+            (Counter::AccountingInterims, tally.interims),
+            (Counter::AccountingUnanswered, tally.unanswered),
+            (Counter::AccountingGivenUp, tally.given_up),
+            (Counter::AccountingInterimsDropped, tally.interims_dropped),
+        ] {
+            self.common.metrics.add(counter, by);
+        }
+        self.sender.take_notices().iter().for_each(log_left_out);
+        if tally.on_given_up > 0 {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "no server acknowledged the Accounting-On before the first session opened; the server may \
+                 still list sessions of an earlier cluster as active"
+            );
+        }
+        let silent: Vec<String> = self.sender.silent().map(str::to_owned).collect();
+        for group in silent.iter().filter(|group| !self.silent.contains(group)) {
+            tracing::warn!(
+                target: LOG_TARGET,
+                group,
+                records = self.sender.waiting(),
+                "no accounting server of the group answers; the pending records are kept and retried"
+            );
+        }
+        for group in self.silent.iter().filter(|group| !silent.contains(group)) {
+            tracing::info!(target: LOG_TARGET, group, "the accounting servers of the group answer again");
+        }
+        self.silent = silent;
+    }
+}
+
+fn log_left_out(notice: &Notice) {
+    let (session, group) = (&notice.owed.session.acct_session_id, &notice.group);
+    let user = Escaped(notice.owed.session.user().unwrap_or_default());
+    let kind = match notice.owed.kind {
+        AccountingKind::Start => "Start",
+        AccountingKind::Stop => "Stop",
+    };
+    let lasted = duration::format(notice.lasted);
+    match notice.given_up {
+        false => throttled!(
+            warn,
+            target: LOG_TARGET,
+            %session,
+            %user,
+            %group,
+            kind,
+            "an accounting record has been unanswered for {lasted}, although the servers of the group \
+             answer other records; retrying"
+        ),
+        true => tracing::error!(
+            target: LOG_TARGET,
+            %session,
+            %user,
+            %group,
+            kind,
+            "an accounting record is discarded: it was unanswered for {lasted}, although the servers of \
+             the group answered other records"
+        ),
+    }
+}

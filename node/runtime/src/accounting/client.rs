@@ -1,0 +1,42 @@
+//! The interface between accounting and the RADIUS client: accounting submits a request, and receives its outcome.
+
+use std::pin::Pin;
+
+use holdfast_aaa::accounting::Request;
+use holdfast_aaa::radius::TooLong;
+use holdfast_cluster::table::Owed;
+
+/// The result of an accounting request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// A server of the group has acknowledged the request.
+    Confirmed,
+    /// No server has answered any retransmission.
+    Unanswered,
+    /// The request is no longer needed.
+    Cancelled,
+    /// The request is too long for a RADIUS packet, so a retry cannot help.
+    Impossible(TooLong),
+    /// No node has a server for the request. If a record is lost, the client has logged and counted it.
+    Discarded,
+}
+
+/// A future that resolves to the outcome of a request.
+pub type Delivery = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+
+/// The RADIUS client as used by accounting. All methods reflect the current configuration.
+pub trait Courier: Send + Sync + 'static {
+    /// Returns the server groups that have accounting servers.
+    fn groups(&self) -> Vec<String>;
+    /// Returns whether the sessions of this server group get accounting records.
+    fn accounts(&self, group: &str) -> bool;
+    /// Whether an earlier process was waiting for a server to confirm this record. It must not vanish silently if
+    /// accounting has been switched off since.
+    fn is_backlog(&self, _: &Owed) -> bool {
+        false
+    }
+    /// Returns the default seconds between Interim-Updates, or 0 for none.
+    fn interim_interval_s(&self) -> u32;
+    /// Sends a request to a server group, with retransmissions and failover between its servers.
+    fn deliver(&self, group: &str, request: Request) -> Delivery;
+}

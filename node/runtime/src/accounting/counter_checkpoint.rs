@@ -1,0 +1,553 @@
+//! Collects the traffic counters every few seconds, reports them to the other members, and writes them to disk.
+//!
+//! The report comes first, and needs neither the disk nor the table's thread. Totals are shown only once they would
+//! survive this process: after the write, or after the report if the disk fails. A kill loses the packets counted
+//! since then, unless a keeper process holds the counters. [`crate::traffic::counter_files`] defines the files.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io};
+
+use compact_str::CompactString;
+use holdfast_cluster::Table;
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+use holdfast_dataplane::SessionTotals;
+use holdfast_io::clock;
+use holdfast_management::api::{Condition, ConditionCode};
+use holdfast_protocol::SessionIds;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::throttled;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::table::Common;
+use crate::traffic::counter_files::{FILE, Figures, KEPT_FILE};
+use crate::traffic::tally::Incarnation;
+use crate::traffic::{Reports, Sums, Totals};
+
+const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
+
+/// How often a standalone node writes the totals.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often a cluster member writes the totals and reports them to the other members.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The interval is at least this time multiplied by the number of sessions, which bounds the CPU load.
+const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
+
+/// A member that has connected gets its report early, but at least this long after the previous one.
+const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
+
+/// See [`Checkpoint::missing_reports`].
+const REPORTS_MISSED: u32 = 4;
+
+/// How long a report waits for the table's thread, which hangs while the disk stalls.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often ended sessions are forgotten. It leaves time for the call history, and for a table that lags.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
+
+/// An owner that is in sync with the leader, but gets no answers from a majority, sends its Stops after this time.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
+const GATHER_PAUSE: Duration = Duration::from_millis(250);
+
+/// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
+const SYNC_BYTES: usize = 1 << 20;
+
+/// See [`Checkpoint::update`].
+const UPDATE_SESSIONS_MAX: usize = 131_072;
+
+/// Rounds after which a new process has the other members' counters. They send these to a reconnected member
+/// in their own next round.
+const OTHERS_HEARD: u32 = 3;
+
+/// See [`Checkpoint::refresh`].
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_SESSIONS_MAX: usize = 5_000;
+
+/// The name of the file that stores the other members' reported counters.
+const OTHERS_FILE: &str = "counters-of-others";
+
+/// The target and the minimum period over which a traffic rate is averaged.
+const RATE_OVER: Duration = Duration::from_secs(10);
+const RATE_OVER_LEAST: Duration = Duration::from_secs(4);
+
+/// The totals of all sessions, with the time since boot at which they were taken.
+#[derive(Debug, Default)]
+struct Reading {
+    at: Duration,
+    sums: Arc<Sums>,
+}
+
+impl Reading {
+    fn of(&self, id: &str) -> Totals {
+        self.sums.get(id).unwrap_or_default().shown
+    }
+}
+
+/// The state that is carried from one round of collecting, reporting and writing to the next.
+#[derive(Debug, Default)]
+struct Round {
+    reported: Arc<Sums>,
+    swept_at: Duration,
+}
+
+/// The Stop records without final counters, and the index of the last applied log entry.
+type OpenStops = (Vec<Arc<Owed>>, u64);
+
+/// Collects, reports and persists the traffic counters of all sessions.
+#[derive(Debug)]
+pub struct Checkpoint {
+    common: Common,
+    reports: Arc<Reports>,
+    loaded_at: Duration,
+    /// Held for a whole round, so that older totals never replace newer ones.
+    round: Arc<tokio::sync::Mutex<Round>>,
+    /// Held while the files are written, which outlasts the round if the disk stalls.
+    writing: Arc<tokio::sync::Mutex<()>>,
+    /// How often this process has updated the totals, not counting early reports.
+    written: AtomicU32,
+    /// When [`Self::refresh`] was last due.
+    refreshed: Mutex<Duration>,
+    /// The published totals by Acct-Session-Id, including the other members' reports.
+    shown: Mutex<Reading>,
+    /// An earlier snapshot, from which rates are computed.
+    earlier: Mutex<Reading>,
+}
+
+impl Checkpoint {
+    /// Loads the counters that the previous process wrote. An unreadable file loses past counts, but no
+    /// session.
+    pub fn load(common: Common) -> Self {
+        let folder = common.config.load().node.data_dir.clone();
+        let published = common.table.published();
+        let incarnation = Incarnation {
+            generation: published.generation(),
+            number: published.incarnation(),
+        };
+        let identity = (common.config.load().node.id, incarnation);
+        let reports = common
+            .members
+            .as_ref()
+            .map_or_else(Arc::default, |members| members.exchange().reports.clone());
+        read(&folder.join(FILE), |text| reports.restore_own(identity, text));
+        // This file is empty until a keeper has written to it.
+        read(&folder.join(KEPT_FILE), |text| {
+            text.is_empty() || reports.restore_own(identity, text)
+        });
+        read(&folder.join(OTHERS_FILE), |text| reports.restore(text));
+        reports.begin(identity);
+        Self {
+            common,
+            reports,
+            loaded_at: clock::since_boot(),
+            round: Arc::default(),
+            writing: Arc::default(),
+            written: AtomicU32::new(0),
+            refreshed: Mutex::default(),
+            shown: Mutex::default(),
+            earlier: Mutex::default(),
+        }
+    }
+
+    /// A session's totals as last written, by its accounting id.
+    pub fn totals(&self, id: &str) -> Totals {
+        lock(&self.shown).of(id)
+    }
+
+    /// When [`Self::totals`] were last updated.
+    pub(super) fn updated_at(&self) -> Duration {
+        lock(&self.shown).at
+    }
+
+    /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
+    /// Returns `None` until there are two snapshots.
+    pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
+        let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
+        let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
+        let [last, first] = [&now, &earlier].map(|reading| reading.of(id));
+        let rate = |last: u64, first: u64| {
+            let bits = last.saturating_sub(first).saturating_mul(8_000);
+            bits / (time.as_millis() as u64).max(1)
+        };
+        Some([
+            rate(last.rx_octets, first.rx_octets),
+            rate(last.tx_octets, first.tx_octets),
+        ])
+    }
+
+    /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
+    /// process start, they may be lower.
+    pub fn is_complete(&self) -> bool {
+        let needed = self.common.members.as_ref().map_or(1, |_| OTHERS_HEARD);
+        self.written.load(Relaxed) >= needed
+    }
+
+    /// Writes the totals only if that is cheap, so that frequent queries cannot keep the table's thread and the disk busy.
+    pub async fn refresh(self: &Arc<Self>) {
+        let now = clock::since_boot();
+        // Rate-limit attempts rather than successes, so that neither parallel requests nor a full disk cause
+        // more writes.
+        let is_due = {
+            let mut last = lock(&self.refreshed);
+            let is_due = *last + REFRESH_INTERVAL <= now;
+            *last = if is_due { now } else { *last };
+            is_due
+        };
+        if is_due && self.common.directory.sessions() <= REFRESH_SESSIONS_MAX {
+            self.write_within(self.disk_timeout()).await;
+        }
+    }
+
+    /// Writes the totals for an operator's command, unless the command would have to wait for about a second.
+    pub async fn update(self: &Arc<Self>) {
+        if self.common.directory.sessions() <= UPDATE_SESSIONS_MAX {
+            self.write_within(self.disk_timeout()).await;
+        }
+    }
+
+    /// Reports and writes the totals of all sessions now, however long the disk takes.
+    pub async fn write(self: &Arc<Self>) {
+        self.write_within(Duration::MAX).await;
+    }
+
+    async fn write_within(self: &Arc<Self>, disk_timeout: Duration) {
+        let is_updated = self.run_round(disk_timeout).await.is_some();
+        self.written.fetch_add(is_updated.into(), Relaxed);
+    }
+
+    /// Collects, reports and writes the counters once. Returns `None` if the published totals were not
+    /// updated.
+    async fn run_round(self: &Arc<Self>, disk_timeout: Duration) -> Option<()> {
+        let (mut round, checkpoint) = (self.round.clone().lock_owned().await, self.clone());
+        // Read this before the counters, so that they are final for these Stops.
+        let closed_before = self.common.table.published().accounting.closed_before();
+        let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
+        // Read the Stops after the live sessions, so that a session that ends in between is in one of the two
+        // lists.
+        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(open_stops))
+            .await
+            .ok()
+            .flatten();
+        let checkpoint = self.clone();
+        let reporting = spawn_blocking(move || {
+            checkpoint.count_ended(&mut counted, stops.as_ref());
+            let files = checkpoint.report(&mut round, counted, closed_before);
+            if let Some((_, applied)) = stops {
+                checkpoint.sweep(&mut round, applied);
+            }
+            (round, files)
+        });
+        let (round, files) = reporting.await.ok()?;
+        let stored = timeout(disk_timeout, self.store(files)).await;
+        if let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            self.common.metrics.count(Counter::CounterWritesFailed);
+            let is_reported = self
+                .common
+                .members
+                .as_ref()
+                .is_some_and(|members| !members.peers().connected().is_empty());
+            let effect = match is_reported {
+                true => "the other members keep this node's counters",
+                false => "the displayed counters are not updated",
+            };
+            throttled!(warn, target: LOG_TARGET, %error, "cannot write the traffic counter checkpoint; {effect}");
+            is_reported.then_some(())?;
+        }
+        self.show(round.reported.clone());
+        Some(())
+    }
+
+    fn count_live(&self) -> Vec<(CompactString, Totals)> {
+        let mut live = Vec::with_capacity(self.common.directory.entries());
+        self.common.directory.walk(|batch| {
+            // Read the IDs in a separate pass, so that the cache misses overlap.
+            let ids: Vec<CompactString> = batch
+                .iter()
+                .map(|session| session.row.acct_session_id.as_str().into())
+                .collect();
+            live.extend(
+                ids.into_iter()
+                    .zip(batch.iter().map(|session| totals(&session.shared.totals()))),
+            );
+        });
+        live
+    }
+
+    fn count_ended(&self, counted: &mut Vec<(CompactString, Totals)>, stops: Option<&OpenStops>) {
+        let Some((stops, _)) = stops else {
+            // Without the table, any session may still need its Stop.
+            let departed = self.common.directory.departed().into_iter();
+            counted.extend(departed.map(|(id, shared)| (id.into(), totals(&shared.totals()))));
+            return counted.extend(self.reports.ids().into_iter().map(|id| (id, Totals::default())));
+        };
+        counted.reserve_exact(stops.len());
+        counted.extend(stops.iter().filter_map(|owed| {
+            let id = owed.session.acct_session_id.as_str();
+            Some((id.into(), self.counted((owed.tunnel, owed.session.id()?), id)))
+        }));
+    }
+
+    /// Records the counters and sends them to the other members. Returns the names and contents of the files
+    /// to write.
+    fn report(
+        &self,
+        round: &mut Round,
+        counted: Vec<(CompactString, Totals)>,
+        closed_before: u64,
+    ) -> Vec<(&'static str, String)> {
+        let planned = self
+            .common
+            .members
+            .as_ref()
+            .map(|members| (members, members.plan_report(self.interval())));
+        let Figures { text, others, sums } = Figures::of(&self.reports, counted.into_iter());
+        let mut files = vec![(FILE, text)];
+        if let Some((members, plan)) = planned {
+            members.send_report(
+                &plan,
+                [&sums, &round.reported],
+                closed_before,
+                self.common.directory.ways(),
+            );
+            files.push((OTHERS_FILE, others));
+        }
+        round.reported = Arc::new(sums);
+        files
+    }
+
+    fn sweep(&self, round: &mut Round, applied: u64) {
+        let (now, is_listed) = (clock::since_boot(), |id: &str| round.reported.get(id).is_some());
+        self.common.directory.forget_departed(applied, is_listed);
+        if now < round.swept_at + SWEEP_INTERVAL {
+            return;
+        }
+        self.common
+            .metrics
+            .add(Counter::ReportsUnknown, self.reports.retain(is_listed));
+        if self
+            .common
+            .members
+            .as_ref()
+            .is_none_or(|members| members.exchange().take_settled())
+        {
+            self.reports.compact();
+        }
+        round.swept_at = now;
+    }
+
+    async fn store(&self, files: Vec<(&'static str, String)>) -> io::Result<()> {
+        let folder = self.common.config.load().node.data_dir.clone();
+        let writing = self.writing.clone().lock_owned().await;
+        let write = move || {
+            let _writing = writing;
+            files
+                .into_iter()
+                .try_for_each(|(name, text)| replace(&folder.join(name), &text))
+        };
+        spawn_blocking(write).await?
+    }
+
+    fn show(&self, sums: Arc<Sums>) {
+        let at = clock::since_boot();
+        let before = std::mem::replace(&mut *lock(&self.shown), Reading { at, sums });
+        let mut earlier = lock(&self.earlier);
+        // Queries can trigger rounds in quick succession, and a rate over so short a time would be
+        // meaningless.
+        if at >= earlier.at + RATE_OVER && at >= before.at + RATE_OVER_LEAST {
+            *earlier = before;
+        }
+    }
+
+    /// Returns the session's traffic that this process has counted.
+    fn counted(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+        let counted = self.common.directory.counted(ids, acct_session_id);
+        counted.as_ref().map(totals).unwrap_or_default()
+    }
+
+    /// Returns the session's traffic that this node has counted, including earlier processes.
+    pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+        self.reports
+            .count_own(acct_session_id, self.counted(ids, acct_session_id))
+    }
+
+    /// Returns the session's traffic on this node plus what the other members have reported.
+    pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+        self.reports
+            .count(acct_session_id, self.counted(ids, acct_session_id))
+            .sum()
+    }
+
+    /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
+    /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
+    pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<Totals>> {
+        let propose = |id: &&str| self.reports.bill(id, self.totals(id));
+        let proposed: Vec<_> = ids.iter().map(propose).collect();
+        self.query(ids).await.then_some(())?;
+        // A former owner may have billed more. A majority must also store the raised values before they are
+        // sent.
+        let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
+        (raised == proposed || self.query(ids).await).then_some(raised)
+    }
+
+    /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must
+    /// wait.
+    pub(super) async fn gather(&self, ids: &[&str]) -> bool {
+        let give_up_at = clock::since_boot() + GATHER_TIMEOUT;
+        while !self.query(ids).await && clock::since_boot() < give_up_at {
+            let has_lease = self
+                .common
+                .members
+                .as_ref()
+                .is_some_and(|members| members.has_lease());
+            sleep(GATHER_PAUSE).await;
+            if !has_lease {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn query(&self, ids: &[&str]) -> bool {
+        let Some(members) = &self.common.members else {
+            return true;
+        };
+        let has_majority = members.query_counters(ids).await;
+        self.common
+            .metrics
+            .add(Counter::CounterQueriesFailed, u64::from(!has_majority));
+        has_majority
+    }
+
+    /// Runs a round in each interval, and in between when a member has connected.
+    pub async fn keep(self: Arc<Self>) {
+        loop {
+            let next = clock::since_boot() + self.interval();
+            self.write_within(self.disk_timeout()).await;
+            let pause = EARLY_REPORT_PAUSE.max(self.shortest_interval() / 2);
+            sleep(pause).await;
+            while clock::since_boot() + pause < next {
+                if self
+                    .common
+                    .members
+                    .as_ref()
+                    .is_some_and(|members| members.has_newcomer())
+                {
+                    self.run_round(self.disk_timeout()).await;
+                }
+                sleep(pause).await;
+            }
+            sleep(next.saturating_sub(clock::since_boot())).await;
+        }
+    }
+
+    /// Returns a warning for each member whose missing reports delay idle timeouts.
+    pub fn missing_reports(&self) -> Vec<Condition> {
+        let since = clock::since_boot().saturating_sub(REPORTS_MISSED * self.interval());
+        let members = self.common.members.iter().filter(|_| since > self.loaded_at);
+        let problem = |node| {
+            let text = format!(
+                "node {node} does not report its traffic counters, and may still be forwarding: idle timeouts wait \
+                 for it, up to the isolation limit; bring it back, or remove it from the cluster"
+            );
+            ConditionCode::CountersMissing.about(node, text)
+        };
+        members
+            .flat_map(|members| members.exchange().freshness.silent_since(since))
+            .map(problem)
+            .collect()
+    }
+
+    /// The time between two periodic rounds.
+    fn interval(&self) -> Duration {
+        self.common
+            .members
+            .as_ref()
+            .map_or(INTERVAL, |_| REPORT_INTERVAL)
+            .max(self.shortest_interval())
+    }
+
+    fn shortest_interval(&self) -> Duration {
+        INTERVAL_PER_SESSION * self.common.directory.sessions() as u32
+    }
+
+    /// Returns how long a round waits for the disk. In a cluster, a slow disk must not delay the next report.
+    fn disk_timeout(&self) -> Duration {
+        self.common
+            .members
+            .as_ref()
+            .map_or(Duration::MAX, |_| self.interval() / 2)
+    }
+}
+
+fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
+    const EFFECT: &str = "the missing counters start at zero unless another member has them";
+    match fs::read(path).map(|bytes| restore(&String::from_utf8_lossy(&bytes))) {
+        Ok(true) => {}
+        Ok(false) => {
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => {
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    // The maps are replaced whole, so they are consistent whatever happened to an earlier holder.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn totals(counted: &SessionTotals) -> Totals {
+    Totals {
+        rx_packets: counted.received_packets,
+        rx_octets: counted.received_octets,
+        tx_packets: counted.sent_packets,
+        tx_octets: counted.sent_octets,
+        drops: counted.drops.iter().sum(),
+    }
+}
+
+fn open_stops(table: &Table) -> OpenStops {
+    let open = table
+        .outbox()
+        .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
+    (open.cloned().collect(), table.applied())
+}
+
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let new: PathBuf = path.with_extension("new");
+    let mut file = fs::File::create(&new)?;
+    let written = text.as_bytes().chunks(SYNC_BYTES).try_for_each(|piece| {
+        file.write_all(piece)?;
+        // Published totals must also survive a power loss.
+        file.sync_data()
+    });
+    drop(file);
+    // Remove a partial file, because on a full disk the Raft log needs the space.
+    written
+        .and_then(|()| fs::rename(&new, path))
+        .inspect_err(|_| _ = fs::remove_file(&new))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_replaced_whole() {
+        let folder = tempfile::tempdir().expect("a folder for the test");
+        let path = folder.path().join(FILE);
+        replace(&path, "one").expect("the folder is writable");
+        replace(&path, "two").expect("the folder is writable");
+        assert_eq!(fs::read_to_string(&path).expect("just written"), "two");
+        assert_eq!(fs::read_dir(folder.path()).expect("it is there").count(), 1);
+    }
+}

@@ -1,0 +1,210 @@
+//! Routes each accounting record: directly to a server, through another member, held for later, or discarded.
+//! The fitness assessor chooses the [`Route`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_aaa::accounting::Request;
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+use holdfast_io::clock;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::Counter;
+
+use super::relay::{self, Relay};
+use super::{Courier, Delivery, Outcome, Servers};
+use crate::members::fitness::{Assessor, Route};
+use crate::table::Common;
+
+const LOG_TARGET: &str = "holdfast::accounting::routed";
+
+/// How often a pending delivery checks whether its route has changed.
+const POLL: Duration = Duration::from_millis(100);
+/// How long the other member's reply may take after its own timeout.
+const REPLY_MARGIN: Duration = Duration::from_secs(2);
+
+/// The records of a group without accounting leave the table within this time.
+const SETTLED_WITHIN_MS: u64 = 2_000;
+
+/// The accounting client of a running node. It sends each record directly or through another member.
+#[derive(Clone, Debug)]
+pub struct Routed {
+    common: Common,
+    servers: Arc<Servers>,
+    relay: Option<Relay>,
+    /// When this client was created, in table time.
+    started_ms: u64,
+}
+
+impl Routed {
+    /// Creates the client, and starts relaying the records of other members.
+    pub fn new(common: Common, servers: Servers) -> Self {
+        let servers = Arc::new(servers);
+        let relay = common
+            .members
+            .as_ref()
+            .map(|members| Relay::start(members, servers.clone()));
+        Self {
+            started_ms: common.table.published().table_ms(),
+            common,
+            servers,
+            relay,
+        }
+    }
+
+    /// Runs `ask` on the fitness assessor. Returns `None` on a standalone node.
+    fn assess<T>(&self, ask: impl FnOnce(&mut Assessor) -> T) -> Option<T> {
+        Some(ask(&mut self.common.members.as_ref()?.fitness()))
+    }
+
+    fn knows(&self, group: &str) -> bool {
+        self.common
+            .config
+            .load()
+            .radius
+            .iter()
+            .any(|server| server.group == group)
+    }
+
+    fn route(&self, group: &str) -> Route {
+        match self.servers.accounts(group) {
+            true => self.assess(|it| it.route(group)).unwrap_or(Route::Local),
+            false => self
+                .assess(|it| it.route_without_server(group, self.knows(group)))
+                .unwrap_or(Route::Discard),
+        }
+    }
+
+    async fn send(&self, group: &str, request: &Request) -> Outcome {
+        loop {
+            match self.route(group) {
+                Route::Local => return self.send_directly(group, request).await,
+                Route::Through(node) => return self.send_through(node, group, request).await,
+                Route::Hold if matches!(request, Request::Owed(..)) => tokio::time::sleep(POLL).await,
+                Route::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) => {
+                    return Outcome::Discarded;
+                }
+                Route::Unaccounted | Route::Hold | Route::Discard => return self.discard(group, request),
+            }
+        }
+    }
+
+    /// Sends a request directly, and falls back to another member. The direct attempt is cancelled first, so
+    /// that no late copy follows the session's next record.
+    async fn send_directly(&self, group: &str, request: &Request) -> Outcome {
+        let tried = clock::since_boot();
+        let detour = |waited| self.assess(|it| it.detour(group, waited)).flatten();
+        let helper = tokio::select! {
+            biased;
+            outcome = self.servers.deliver(group, request.clone()) => match outcome {
+                Outcome::Unanswered => detour(Duration::MAX),
+                outcome => return outcome,
+            },
+            node = poll(|| detour(clock::since_boot().saturating_sub(tried))) => Some(node),
+        };
+        let Some(node) = helper else {
+            return Outcome::Unanswered;
+        };
+        let outcome = self.send_through(node, group, request).await;
+        if outcome == Outcome::Confirmed {
+            self.assess(|it| it.handle_detour_delivered(clock::since_boot(), group, tried));
+        }
+        outcome
+    }
+
+    async fn send_through(&self, node: NodeId, group: &str, request: &Request) -> Outcome {
+        let (relay, content) = match (&self.relay, self.servers.content(request)) {
+            (Some(relay), Ok(content)) => (relay, content),
+            (_, content) => return content.err().unwrap_or(Outcome::Unanswered),
+        };
+        let is_gone = || self.assess(|it| it.note_of(node).is_none()) == Some(true);
+        let is_confirmed = tokio::select! {
+            is_confirmed = relay.send(node, group, &content) => is_confirmed,
+            () = poll(|| is_gone().then_some(())) => false,
+            () = tokio::time::sleep(relay::TIMEOUT + REPLY_MARGIN) => false,
+        };
+        if !is_confirmed {
+            self.assess(|it| it.handle_relay_failed(node));
+            return Outcome::Unanswered;
+        }
+        self.common.metrics.count(Counter::AccountingRelayed);
+        Outcome::Confirmed
+    }
+
+    fn discard(&self, group: &str, request: &Request) -> Outcome {
+        let Request::Owed(owed, traffic) = request else {
+            self.common.metrics.count(Counter::AccountingInterimsDropped);
+            return Outcome::Cancelled;
+        };
+        self.common.metrics.count(Counter::AccountingNoServer);
+        // Not throttled, because this log line is the only remaining data for billing.
+        tracing::error!(
+            target: LOG_TARGET,
+            session = %owed.session.acct_session_id,
+            user = %Escaped(owed.session.user().unwrap_or_default()),
+            %group,
+            kind = if owed.kind == AccountingKind::Stop { "Stop" } else { "Start" },
+            seconds = traffic.map(|_| owed.lasted().as_secs()),
+            input_octets = traffic.map(|traffic| traffic.input_octets),
+            output_octets = traffic.map(|traffic| traffic.output_octets),
+            "an accounting record is discarded: no node has an accounting server in its server group; keep a \
+             group's [[radius]] sections until its sessions have ended"
+        );
+        Outcome::Discarded
+    }
+}
+
+impl Courier for Routed {
+    fn groups(&self) -> Vec<String> {
+        self.servers.groups()
+    }
+
+    /// Only a group that is configured without accounting has no records. Those of an unknown group must not vanish.
+    fn accounts(&self, group: &str) -> bool {
+        self.servers.accounts(group)
+            || !self.knows(group)
+            || self.assess(|it| it.others_account(group)) == Some(true)
+    }
+
+    fn is_backlog(&self, owed: &Owed) -> bool {
+        owed.event_ms + SETTLED_WITHIN_MS <= self.started_ms
+    }
+
+    fn interim_interval_s(&self) -> u32 {
+        let configured = self.common.config.load().accounting.interim_interval;
+        match self.assess(|it| it.others_have_accounting()) {
+            Some(true) => u32::try_from(configured.as_secs()).unwrap_or(u32::MAX),
+            Some(false) | None => self.servers.interim_interval_s(),
+        }
+    }
+
+    fn deliver(&self, group: &str, request: Request) -> Delivery {
+        let tunnel = match &request {
+            Request::On { .. } | Request::Off { .. } => None,
+            Request::Owed(owed, _) => Some(owed.tunnel),
+            Request::Interim(interim) => interim.tunnel.id(),
+        };
+        let Some(tunnel) = tunnel else {
+            return self.servers.deliver(group, request);
+        };
+        let (this, group) = (self.clone(), group.to_owned());
+        Box::pin(async move {
+            // A former owner's retransmission could reach the server after the new owner's later records.
+            let has_moved = || (!this.common.table.published().owns(tunnel)).then_some(Outcome::Cancelled);
+            tokio::select! {
+                outcome = this.send(&group, &request) => outcome,
+                outcome = poll(has_moved) => outcome,
+            }
+        })
+    }
+}
+
+async fn poll<T>(check: impl Fn() -> Option<T>) -> T {
+    loop {
+        tokio::time::sleep(POLL).await;
+        if let Some(found) = check() {
+            return found;
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The last accounting records of a node that ends its sessions on purpose (`shutdown --disconnect`): the Stops, and an
+//! Accounting-Off if the whole cluster stops.
+//!
+//! A node waits until the servers have confirmed its own records. If all other nodes are stopping too, it also waits
+//! for their records, because without a quorum no node could end a session or confirm a record. The leader then sends
+//! the Accounting-Off. Records that are not confirmed in time stay in the table, and are delivered after the next
+//! start.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_aaa::accounting::Request;
+use holdfast_io::clock;
+use tokio::time::{Instant, sleep};
+
+use super::{Courier, Outcome, Servers};
+use crate::radius_sockets::Radius;
+use crate::table::Common;
+
+const LOG_TARGET: &str = "holdfast::accounting::last_records";
+
+/// How long a node waits for its last records to be confirmed.
+const STOPS_PATIENCE: Duration = Duration::from_secs(20);
+
+const LOOK: Duration = Duration::from_millis(100);
+
+/// The sessions and pending accounting records that remain in the table.
+#[derive(Clone, Copy, Debug)]
+struct Left {
+    /// Sessions of all nodes.
+    sessions: usize,
+    /// Pending records of all nodes.
+    records: usize,
+    /// Pending records of this node.
+    own_records: usize,
+}
+
+/// Waits until the Stops of the ended sessions are confirmed, and sends Accounting-Off if the whole cluster
+/// stops.
+///
+/// `others` is the additional time to wait for other nodes that are also stopping.
+pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duration) {
+    let begun = Instant::now();
+    let (own_end, whole_end) = (begun + STOPS_PATIENCE, begun + STOPS_PATIENCE + others);
+    loop {
+        let Some(left) = left(common).await else { return };
+        let now = Instant::now();
+        if left.sessions == 0 && left.records == 0 {
+            break;
+        }
+        let others_end = is_whole(common) && is_with_others(common) && now < whole_end;
+        if others_end || left.own_records > 0 && now < own_end {
+            sleep(LOOK).await;
+            continue;
+        }
+        if left.own_records > 0 {
+            let records = left.own_records;
+            tracing::warn!(
+                target: LOG_TARGET,
+                records,
+                "no server has acknowledged the pending accounting records; they are kept for the next \
+                 start"
+            );
+        }
+        return;
+    }
+    let speaks = common.members.is_none() || common.table.published().leads();
+    if speaks && is_whole(common) {
+        say_off(common, radius).await;
+    }
+}
+
+/// Returns whether the whole cluster stops, which means that no other member could take over.
+fn is_whole(common: &Common) -> bool {
+    let members = common.members.as_ref();
+    members.is_none_or(|members| !members.could_take_over())
+}
+
+fn is_with_others(common: &Common) -> bool {
+    let members = common.members.as_ref();
+    members.is_some_and(|members| !members.peers().connected().is_empty())
+}
+
+async fn left(common: &Common) -> Option<Left> {
+    let own = common.clone();
+    let look = move |table: &holdfast_cluster::Table| Left {
+        sessions: table.session_count(),
+        records: table.outbox_len(),
+        own_records: {
+            let published = own.table.published();
+            table.outbox().filter(|owed| published.owns(owed.tunnel)).count()
+        },
+    };
+    common.table.ask(look).await
+}
+
+async fn say_off(common: &Common, radius: &Arc<Radius>) {
+    let servers = Servers::for_the_end(common.config.clone(), radius.clone());
+    let unix_s = clock::unix().as_secs();
+    for group in servers.groups() {
+        let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
+        match outcome {
+            Outcome::Confirmed => tracing::info!(target: LOG_TARGET, group, "Accounting-Off acknowledged"),
+            Outcome::Impossible(why) => {
+                tracing::warn!(target: LOG_TARGET, group, "cannot send the Accounting-Off: {why}")
+            }
+            Outcome::Unanswered | Outcome::Cancelled | Outcome::Discarded => {
+                tracing::warn!(target: LOG_TARGET, group, "no server acknowledged the Accounting-Off")
+            }
+        }
+    }
+}

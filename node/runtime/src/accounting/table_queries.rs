@@ -1,0 +1,140 @@
+//! Reads what accounting needs from the session table: pending records, and the rows of sessions that are due for an
+//! interim update.
+
+use std::sync::Arc;
+
+use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
+use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_cluster::table::Owed;
+use holdfast_lns::ride_through::audit::{gets_echoes, has_outlived};
+use holdfast_protocol::SessionIds;
+
+use crate::table::{Common, TableHandle, stop_times};
+
+/// An Interim-Update that waits for an audit is due again after this many milliseconds.
+const RETRY_MS: u64 = 5_000;
+
+/// Maximum records per query, so that the table's thread is not blocked for long.
+const PAGE: usize = 4_096;
+
+/// A batch of pending accounting records from the outbox.
+#[derive(Debug)]
+pub(super) struct Page {
+    /// Oldest first.
+    pub records: Vec<Arc<Owed>>,
+    /// The sequence number at which the next page starts.
+    pub next: u64,
+    /// Whether no further records are available yet.
+    pub is_last: bool,
+    /// The sequence number of the oldest pending record, or of the next record if the outbox is empty.
+    pub first: u64,
+    /// The sequence number that the next new record will get.
+    pub next_owed: u64,
+    /// The number of records in the whole outbox.
+    pub length: usize,
+    /// The total number of records that were dropped because the outbox was full.
+    pub dropped: u64,
+}
+
+/// Reads a page of records, starting at the sequence number `from`.
+pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
+    let handle = table.clone();
+    let read = move |table: &holdfast_cluster::Table| {
+        // A Stop must not be finalized before this node has recorded its session's last activity.
+        let end = handle.published().accounting.followed_before();
+        let records = table.outbox_from(from).take_while(|owed| owed.sequence < end);
+        let records: Vec<_> = records.take(PAGE).cloned().collect();
+        let next_owed = table.next_owed();
+        let is_last = records.len() < PAGE;
+        let next = match records.last().filter(|_| !is_last) {
+            Some(last) => last.sequence + 1,
+            None => end,
+        };
+        Page {
+            first: table.outbox().next().map_or(next_owed, |owed| owed.sequence),
+            length: table.outbox_len(),
+            dropped: table.accounting_dropped(),
+            records,
+            next,
+            is_last,
+            next_owed,
+        }
+    };
+    table.peek(read).await
+}
+
+/// A session that is due for an Interim-Update.
+#[derive(Debug)]
+pub(super) struct Due {
+    pub tunnel: Arc<TunnelRow>,
+    pub session: Arc<SessionRow>,
+    /// The table's elapsed time.
+    pub elapsed_ms: u64,
+    is_audited: bool,
+}
+
+/// The rows of those due sessions for which this node sends an Interim-Update now.
+pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due> {
+    let node = common.clone();
+    let read = move |table: &holdfast_cluster::Table| {
+        let own = these.iter().filter(|ids| takes_turn(&node, table, **ids));
+        let found = own.filter_map(|(tunnel, session)| {
+            let is_audited = node
+                .table
+                .published()
+                .ride_through
+                .audit_of(table, *tunnel)
+                .is_some();
+            let tunnel = table.tunnel(*tunnel)?;
+            let session = tunnel.session(*session).filter(|row| row.is_open())?;
+            Some(Due {
+                tunnel: tunnel.row().clone(),
+                session: session.clone(),
+                elapsed_ms: table.elapsed_ms(),
+                is_audited,
+            })
+        });
+        found.collect()
+    };
+    let due: Vec<Due> = common.table.peek(read).await.unwrap_or_default();
+    // During an audit the other members cannot predict these records, and a next owner's Stop must not be earlier.
+    if let Some(members) = &common.members {
+        let audited = due.iter().filter(|due| due.is_audited);
+        for message in
+            stop_times::encode(audited.map(|due| (due.session.acct_session_id.as_str(), due.elapsed_ms)))
+        {
+            members.peers().order_all(&message);
+        }
+    }
+    due
+}
+
+/// Returns whether this node sends a due session's Interim-Update now. Records the time, because the
+/// session's Stop must not be earlier.
+fn takes_turn(common: &Common, table: &holdfast_cluster::Table, ids: SessionIds) -> bool {
+    let published = common.table.published();
+    let audit = published.ride_through.audit_of(table, ids.0);
+    if !published.owns(ids.0) {
+        // This node may become the owner. The present owner reports the session at about this time.
+        if audit.is_none() {
+            published
+                .accounting
+                .note_reported(ids, table.elapsed_ms() + TABLE_TIME_STEP_MS);
+        }
+        return false;
+    }
+    // A record for a session that was cleared during an outage would bill the time since then.
+    let is_unconfirmed = audit.is_some_and(|audit| {
+        let facts = common
+            .directory
+            .session(ids.0, ids.1)
+            .filter(|facts| gets_echoes(&facts.row));
+        let heard = facts.map(|facts| facts.shared.last_received());
+        heard.is_some_and(|heard| heard.is_none_or(|at| !has_outlived(audit, common.now().elapsed_ms_at(at))))
+    });
+    match is_unconfirmed {
+        true => published.accounting.retry(ids, table.now_ms() + RETRY_MS),
+        false => published.accounting.note_reported(ids, table.elapsed_ms()),
+    }
+    !is_unconfirmed
+}

@@ -1,0 +1,168 @@
+//! Takes over from the keeper at start-up: fetches the file descriptors that the previous daemon left, and
+//! either adopts them or stops their forwarding.
+
+use std::fs::File;
+use std::io;
+
+use holdfast_cluster::log::LOCK_FILE;
+use holdfast_config::Config;
+use holdfast_io::tun::{self, LeftTun};
+use holdfast_io::xdp::{Hook, Succession};
+
+use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
+use super::descriptors::{self, BEFORE, Kept, LEASE, LEDGER, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::network_setup::NetworkSetup;
+
+const LOG_TARGET: &str = "holdfast::keeper::claim";
+
+/// The number of consecutive daemons that may die before completing the handover. The next daemon then starts
+/// from scratch.
+const PROCESSES_MAX: usize = 16;
+
+/// A starting daemon's connection to the keeper. Open it before locking the data directory: the keeper
+/// releases its descriptors if a process that is not connected takes that lock.
+#[derive(Debug, Default)]
+pub struct Call(Option<KeeperConnection>);
+
+/// The resources that this daemon adopts from the previous one.
+#[derive(Debug, Default)]
+pub struct Claim {
+    /// The TUN interface. Only a standalone node leaves one.
+    pub tun: Option<LeftTun>,
+    /// The L2TP sockets.
+    pub sockets: Vec<File>,
+    /// The XDP hooks and state for the fast path.
+    pub succession: Succession,
+    pub(super) connection: Option<KeeperConnection>,
+    /// The leases and counters of earlier daemons whose XDP program is still forwarding.
+    pub(super) earlier: Kept,
+}
+
+impl Call {
+    /// Connects to the keeper, if one is running.
+    pub fn place() -> Self {
+        let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
+            if error.kind() != io::ErrorKind::ConnectionRefused {
+                tracing::warn!(target: LOG_TARGET, "keeper: {error}; run \"ss -xlp\" to identify the process");
+            }
+        });
+        Self(connection.ok())
+    }
+
+    /// Fetches the previous daemon's resources. Call it after locking the data directory, and before this
+    /// node reports its table's progress to other members. `lingers` is true if this daemon uses the keeper,
+    /// and `is_alone` if it is standalone.
+    pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> Claim {
+        let claimed = self
+            .0
+            .map(|connection| claim(connection, config, lingers, is_alone))
+            .transpose();
+        let claimed = claimed.inspect_err(|error| {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "cannot take over from the keeper; if the L2TP port is reported as in use, stop the \
+                 keeper process"
+            );
+        });
+        let mut claim = claimed.ok().flatten().unwrap_or_default();
+        claim.succession.linger = config.tun.linger;
+        claim
+    }
+}
+
+impl Claim {
+    /// Ends the previous process's forwarding. The hooks stay, so that no link is reset.
+    pub fn give_up(&mut self) {
+        let given_up = std::mem::take(self);
+        self.succession.hooks = given_up.succession.hooks;
+        if let Some(connection) = given_up.connection {
+            close(&given_up.earlier);
+            // If the request is lost, the keeper still sees that the lease has ended.
+            let _ = connection.end();
+        }
+    }
+}
+
+fn claim(
+    mut connection: KeeperConnection,
+    config: &Config,
+    lingers: bool,
+    is_alone: bool,
+) -> io::Result<Claim> {
+    let (word, kept) = connection.ask(SHOW, &Kept::default())?;
+    let before = match (kept.one(PLACE), connection.check_user()) {
+        (Some(before), Ok(())) => before,
+        (Some(_), Err(why)) if word != ATTENDED => return end(connection, Vec::new(), &why.to_string()),
+        _ => return Ok(Claim::default()),
+    };
+    let before: Option<NetworkSetup> = serde_json::from_str(&descriptors::text_of(before)?).ok();
+    let now = NetworkSetup::of(config);
+    let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
+    // If the keeper holds only XDP hooks, it holds them indefinitely, which would block this node from using
+    // the keeper and the NICs.
+    let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
+    let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
+    let why = match before {
+        _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
+        _ if !is_ours => "the previous process used a different data directory",
+        _ if !lingers => "the fast path is now disabled or lacks capabilities, or [tun] linger is 0",
+        _ if !is_alone && kept.one(TUN).is_some() => "the node has changed from standalone to cluster member",
+        _ if kept.all(LEDGER).count() >= PROCESSES_MAX => {
+            "too many consecutive processes died during startup"
+        }
+        None => "the previous process ran a newer version",
+        Some(before) => match before.change_to(&now) {
+            Some(change) => change,
+            None if kept.one(TUN).is_some_and(is_gone) => "the TUN device was removed",
+            None => return go_on(connection, kept, before),
+        },
+    };
+    end(connection, kept.hooks(), why)
+}
+
+/// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
+fn end(connection: KeeperConnection, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
+    tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
+    connection.end()?;
+    let mut claim = Claim::default();
+    claim.succession.hooks = hooks;
+    Ok(claim)
+}
+
+fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> io::Result<Claim> {
+    let queue = kept.one(TUN).map(File::try_clone).transpose()?;
+    let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
+    let sockets = sockets.collect::<io::Result<_>>()?;
+    let succession = Succession {
+        hooks: kept.hooks(),
+        is_at_work: queue.is_some(),
+        ..Succession::default()
+    };
+    kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BEFORE, SUMS]);
+    if !succession.is_at_work {
+        // The old maps are no longer updated, so stop their forwarding now: the cluster reassigns an address
+        // once this node reports that it has applied its release.
+        close(&std::mem::take(&mut kept));
+    }
+    let routes = before.routes;
+    Ok(Claim {
+        tun: queue.map(|queue| LeftTun { queue, routes }),
+        sockets,
+        succession,
+        connection: Some(connection),
+        earlier: kept,
+    })
+}
+
+/// Calls [`Kept::close`], logs any error, and disposes of the old lookup maps.
+pub(super) fn close(earlier: &Kept) {
+    if let Err(error) = earlier.close() {
+        tracing::warn!(
+            target: LOG_TARGET,
+            %error,
+            "session counters are missing the traffic since the last checkpoint of the previous process"
+        );
+    }
+    holdfast_io::xdp::dispose_of(earlier.all(LOOKUP).map(|(_, map)| map.clone()).collect());
+}

@@ -1,0 +1,362 @@
+//! Deposits the running daemon's file descriptors with the keeper. While the fast path forwards on any NIC,
+//! the daemon sends all descriptors that forwarding needs. Otherwise it sends only the XDP hooks whose
+//! closing would reset a link.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::limits::SESSIONS_MAX;
+use holdfast_cluster::log::LOCK_FILE;
+use holdfast_config::Config;
+use holdfast_dataplane::ledger::{self, Ledger, Shape};
+use holdfast_io::shared_memory::{self, Mapping};
+use holdfast_io::{Dataplane, SocketGroup, Tun, clock};
+
+use super::claim::{self, Claim};
+use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
+use super::descriptors::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::network_setup::NetworkSetup;
+use super::process;
+use crate::traffic::counter_files::{FILE, KEPT_FILE};
+
+const LOG_TARGET: &str = "holdfast::keeper::deposit";
+
+/// How often to check that the keeper is alive and holds the current descriptors.
+const LOOK: Duration = Duration::from_millis(100);
+/// The delay before a failed deposit is retried.
+const RETRY: Duration = Duration::from_secs(2);
+/// The capacity of the counter ledger. It exceeds the session limit, because an ended session keeps its entry
+/// until its accounting Stop has the totals.
+const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
+
+/// What happens to forwarding if this process exits now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Prospect {
+    /// The fast path is not forwarding.
+    #[default]
+    Idle,
+    /// The fast path keeps forwarding for this long.
+    GoesOn(Duration),
+    /// The fast path stops, for this reason.
+    Ends(String),
+}
+
+/// The descriptors that this process deposits, apart from those of its fast path.
+#[derive(Debug)]
+pub struct Own {
+    /// The shared memory that holds the sessions' traffic counters.
+    pub ledger: Arc<Ledger>,
+    /// A random ID that distinguishes this process's descriptors from those of earlier processes.
+    number: u64,
+    always: Kept,
+    /// The marker [`HOLD`].
+    hold: Kept,
+    /// A lease that never expires, for deposits made while no NIC is forwarding. An older keeper would
+    /// release such a deposit when the real lease expires.
+    endless_lease: Kept,
+    tun: Arc<File>,
+    folder: PathBuf,
+    linger: Duration,
+}
+
+/// Keeps the keeper's copy of the descriptors up to date, from a background thread.
+#[derive(Debug)]
+pub struct Deposit {
+    dataplane: Arc<Dataplane>,
+    /// `None` once the process ends.
+    state: Mutex<Option<State>>,
+    prospect: ArcSwap<Prospect>,
+}
+
+#[derive(Debug)]
+struct State {
+    own: Own,
+    /// The counter files from before this process, and the ledgers and leases of earlier processes that are
+    /// still forwarding.
+    earlier: Kept,
+    connection: Option<KeeperConnection>,
+    /// The descriptors that the connected keeper currently holds.
+    given: Kept,
+    retry_at: Duration,
+}
+
+impl Own {
+    /// Creates the ledger and duplicates the descriptors. Call it before the sockets and the TUN are passed
+    /// to the packet threads.
+    ///
+    /// # Errors
+    /// The process is out of file descriptors or memory.
+    pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
+        let (number, folder) = (rand::random(), config.node.data_dir.clone());
+        let shape = Shape {
+            shards: sockets.shards(),
+            pairs: holdfast_io::xdp::capacity(config).pairs() as usize,
+        };
+        let (file, lines) = (shared_memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
+        file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;
+        let ledger = Ledger::new(Mapping::of(&file, lines)?.for_good(), shape);
+        let mut always = Kept::default();
+        always.add(format!("{LEDGER} {number}"), file);
+        always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
+        always.add_text(PLACE, &serde_json::to_vec(&NetworkSetup::of(config))?)?;
+        for socket in sockets.descriptors() {
+            always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
+        }
+        let (mut hold, mut endless_lease) = (Kept::default(), Kept::default());
+        hold.add_text(HOLD, &[])?;
+        endless_lease.add_endless_lease()?;
+        Ok(Self {
+            ledger,
+            number,
+            always,
+            hold,
+            endless_lease,
+            tun: Arc::new(tun.descriptor().try_clone_to_owned()?.into()),
+            folder,
+            linger: config.tun.linger,
+        })
+    }
+
+    /// Copies the counter files, which must not contain this process's traffic yet. An unreadable file is
+    /// treated as empty, as in the checkpoint.
+    fn counted_before(&self) -> io::Result<Kept> {
+        let mut kept = Kept::default();
+        for name in [FILE, KEPT_FILE] {
+            kept.add_text(BEFORE, &fs::read(self.folder.join(name)).unwrap_or_default())?;
+        }
+        let path = self.folder.join(KEPT_FILE);
+        match OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+        {
+            Ok(file) => kept.add(SUMS, file),
+            Err(error) => tracing::warn!(
+                target: LOG_TARGET,
+                path = %path.display(), %error,
+                "cannot open the counters file for writing: traffic that the fast path forwards while the \
+                 daemon is down will be missing from accounting"
+            ),
+        }
+        Ok(kept)
+    }
+}
+
+impl Deposit {
+    /// Starts the background thread. Call it after the table's sessions have their ledger entries, and before
+    /// their counters are first written.
+    ///
+    /// # Errors
+    /// The process is out of threads, file descriptors or memory.
+    pub fn start(own: Own, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
+        let state = State {
+            earlier: match claim.earlier.is_empty() {
+                true => own.counted_before()?,
+                false => claim.earlier,
+            },
+            own,
+            connection: claim.connection,
+            given: Kept::default(),
+            retry_at: Duration::ZERO,
+        };
+        let deposit = Arc::new(Self {
+            dataplane,
+            state: Mutex::new(Some(state)),
+            prospect: ArcSwap::default(),
+        });
+        let seen = Arc::downgrade(&deposit);
+        std::thread::Builder::new()
+            .name("deposit".into())
+            .spawn(move || {
+                while seen.upgrade().map(|deposit| deposit.look()).is_some() {
+                    std::thread::sleep(LOOK);
+                }
+            })?;
+        Ok(deposit)
+    }
+
+    /// If the previous process's XDP program is still forwarding, replaces it with ours and saves its
+    /// counters to the data directory. Call it when the table is fully loaded and still unchanged, so that
+    /// both programs have the same sessions. Blocks.
+    ///
+    /// # Errors
+    /// The process is out of file descriptors or memory.
+    pub fn take_over(&self) -> io::Result<()> {
+        if !self.state().as_ref().is_some_and(State::is_taking_over) {
+            return Ok(());
+        }
+        if let Some(fast) = self.dataplane.fast() {
+            fast.wait_until_loaded();
+            // Give the keeper our counters before they start counting.
+            self.look();
+            fast.take_over();
+        }
+        if let Some(state) = &mut *self.state() {
+            claim::close(&state.earlier);
+            state.earlier = state.own.counted_before()?;
+        }
+        self.look();
+        tracing::info!(target: LOG_TARGET, "fast path: took over forwarding and counters from the previous process");
+        Ok(())
+    }
+
+    /// Returns what would happen to forwarding if this process exited, as of the last poll.
+    pub fn prospect(&self) -> Prospect {
+        Prospect::clone(&self.prospect.load())
+    }
+
+    /// Returns whether the node would keep forwarding without this process: it is standalone, and the keeper
+    /// holds all descriptors.
+    pub fn stands_in(&self) -> bool {
+        matches!(self.prospect(), Prospect::GoesOn(_)) && self.dataplane.forwards_for_ever()
+    }
+
+    /// Ends forwarding and saves the counters. The keeper goes on holding the hooks whose closing would reset a link. Blocks.
+    pub fn end(&self) {
+        if let Some(fast) = self.dataplane.fast() {
+            fast.suspend(true);
+        }
+        let Some(mut state) = self.state().take() else {
+            return;
+        };
+        let mut links = state.with_hooks(&self.dataplane).links();
+        // If the request is lost, the keeper still sees that the lease has ended.
+        let _ = state
+            .connection
+            .as_mut()
+            .map(|connection| connection.ask(END, &Kept::default()));
+        if links.is_empty() {
+            return;
+        }
+        // `END` has also ended the endless lease, if the keeper had it.
+        if let Err(error) = links.add_endless_lease().and_then(|()| state.give(links)) {
+            tracing::warn!(target: LOG_TARGET, "keeper: the XDP program is detached, which resets the links: {error}");
+        }
+    }
+
+    fn look(&self) {
+        let mut state = self.state();
+        let Some(state) = state
+            .as_mut()
+            .filter(|state| clock::since_boot() >= state.retry_at)
+        else {
+            return;
+        };
+        let loaded = self.dataplane.fast().filter(|fast| fast.maps().is_some());
+        let wanted = state.wanted(&self.dataplane);
+        let now = state.give(wanted).unwrap_or_else(|error| {
+            state.retry_at = clock::since_boot() + RETRY;
+            Prospect::Ends(error.to_string())
+        });
+        let Some(fast) = loaded else { return };
+        fast.note_deposited();
+        if *self.prospect.swap(Arc::new(now.clone())) != now && now != Prospect::Idle {
+            tracing::info!(target: LOG_TARGET, "keeper: {now}");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Option<State>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn is_taking_over(&self) -> bool {
+        self.earlier.one(LEDGER).is_some()
+    }
+
+    /// This process's permanent descriptors, those of earlier processes, and the hooks.
+    fn with_hooks(&self, dataplane: &Dataplane) -> Kept {
+        let mut kept = Kept([&self.own.always.0[..], &self.earlier.0].concat());
+        if let Some(fast) = dataplane.fast() {
+            fast.hooks().into_iter().for_each(|hook| kept.add_hook(hook));
+            if fast.needs_hooks_held() {
+                kept.0.extend_from_slice(&self.own.hold.0);
+            }
+        }
+        kept
+    }
+
+    /// Returns the descriptors that the keeper must hold. If the fast path is not forwarding, the sockets and
+    /// the TUN are omitted, so they close with this process.
+    fn wanted(&self, dataplane: &Dataplane) -> Kept {
+        let Some(fast) = dataplane.fast() else {
+            return Kept::default();
+        };
+        let mut kept = self.with_hooks(dataplane);
+        if let Some(maps) = fast.maps() {
+            kept.add(LEASE, maps.lease);
+            kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
+            maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
+        }
+        if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
+            if kept.links().is_empty() {
+                return Kept::default();
+            }
+            // Keep the lease and the counters, because a NIC may start forwarding before the next deposit.
+            kept.0.retain(|(label, _)| label != SOCKET);
+            kept.0.extend_from_slice(&self.own.endless_lease.0);
+            return kept;
+        }
+        // A member's TUN must disappear with the process, because that withdraws its routes.
+        if self.is_taking_over() || dataplane.forwards_for_ever() {
+            kept.add(TUN, self.own.tun.clone());
+        }
+        kept
+    }
+
+    fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
+        let given = std::mem::take(&mut self.given);
+        // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
+        let connection = self.connection.take().filter(|connection| !connection.has_news());
+        if wanted.is_empty() {
+            connection
+                .map(|mut connection| connection.ask(KEEP, &wanted))
+                .transpose()?;
+            return Ok(Prospect::Idle);
+        }
+        let has_all = connection.is_some() && given.is(&wanted);
+        let mut connection = connection.map_or_else(find_keeper, Ok)?;
+        if !has_all && connection.ask(KEEP, &wanted)?.0 != DONE {
+            return Err(io::Error::other(
+                "the keeper in this network namespace is in use by another node",
+            ));
+        }
+        (self.connection, self.given) = (Some(connection), wanted);
+        Ok(match self.given.forwards() {
+            true => Prospect::GoesOn(self.own.linger),
+            false => Prospect::Idle,
+        })
+    }
+}
+
+fn find_keeper() -> io::Result<KeeperConnection> {
+    KeeperConnection::connect(NAME).or_else(|missing| {
+        process::spawn().map_err(|error| match missing.kind() {
+            io::ErrorKind::PermissionDenied => io::Error::other(format!(
+                "{error} ({missing}; the keeper must run as the same user as the daemon)"
+            )),
+            _ => error,
+        })?;
+        KeeperConnection::connect(NAME)
+    })
+}
+
+impl std::fmt::Display for Prospect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Idle => Ok(()),
+            Self::GoesOn(time) => write!(
+                f,
+                "the fast path keeps forwarding for {} s if the daemon exits",
+                time.as_secs()
+            ),
+            Self::Ends(why) => write!(f, "the fast path stops if the daemon exits: {why}"),
+        }
+    }
+}

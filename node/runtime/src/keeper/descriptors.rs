@@ -1,0 +1,216 @@
+//! The file descriptors that the keeper holds. Each has a label whose first word is its kind.
+//!
+//! The keeper and the daemon may be of different releases, so a kind never changes its meaning, and descriptors of
+//! unknown kinds are kept too.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, SystemTime};
+
+use holdfast_dataplane::ledger::{self, CacheLine, Counts, Shape};
+use holdfast_io::shared_memory::{self, Mapping};
+use holdfast_io::xdp::{Hook, wait_for_packets};
+
+use crate::traffic::{Totals, counter_files};
+
+/// The data directory's lock file, opened but not locked. It identifies the node that the descriptors belong
+/// to.
+pub const LOCK: &str = "lock";
+/// A [`super::network_setup::NetworkSetup`] as JSON.
+pub const PLACE: &str = "place";
+/// An L2TP socket. The sockets keep the order of their `SO_REUSEPORT` groups.
+pub const SOCKET: &str = "socket";
+/// The TUN interface of a standalone node.
+pub const TUN: &str = "tun";
+/// An XDP hook. The label also has the NIC's interface index, and whether the hook is forwarding.
+pub const HOOK: &str = "hook";
+/// Marks that the hooks must outlive the lease, because closing them would reset links. Older keepers ignore it.
+pub const HOLD: &str = "hold";
+/// The forwarding lease. There is one for each process whose XDP program may still be forwarding.
+pub const LEASE: &str = "lease";
+/// The traffic counters in shared memory, and the fast path's map of session slots. Both labels also have the
+/// ID of their process.
+pub const LEDGER: &str = "ledger";
+pub const SLOTS: &str = "slots";
+/// A map in which the program looks up sessions. The next process [disposes](holdfast_io::xdp::dispose_of) of it.
+pub const LOOKUP: &str = "lookup";
+/// A copy of a counter file from before the first of these processes started counting. The checkpoint comes
+/// first.
+pub const BEFORE: &str = "before";
+/// The file to which the counter totals are written when forwarding ends.
+pub const SUMS: &str = "sums";
+
+/// A list of labelled file descriptors.
+#[derive(Clone, Debug, Default)]
+pub struct Kept(pub Vec<(String, Arc<File>)>);
+
+impl Kept {
+    pub fn add(&mut self, label: impl Into<String>, descriptor: impl Into<Arc<File>>) {
+        self.0.push((label.into(), descriptor.into()));
+    }
+
+    /// Adds `text` as an in-memory file.
+    pub fn add_text(&mut self, kind: &str, text: &[u8]) -> io::Result<()> {
+        let mut file = shared_memory::file(kind)?;
+        file.write_all(text)?;
+        self.add(kind, file);
+        Ok(())
+    }
+
+    pub fn add_hook(&mut self, hook: Hook) {
+        self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
+    }
+
+    /// Makes a keeper of any version hold these descriptors indefinitely. No XDP program reads this lease.
+    pub fn add_endless_lease(&mut self) -> io::Result<()> {
+        self.add_text(LEASE, &u64::MAX.to_ne_bytes())
+    }
+
+    /// Returns the descriptors that must stay open after forwarding has ended, so that no NIC's link is
+    /// reset. Empty if no link would be reset.
+    pub fn links(&self) -> Self {
+        let mut links = self.clone();
+        links.retain(if self.one(HOLD).is_some() {
+            &[LOCK, PLACE, HOOK, HOLD]
+        } else {
+            &[]
+        });
+        links
+    }
+
+    /// Returns whether the set has everything that forwarding needs, and not only XDP hooks.
+    pub fn forwards(&self) -> bool {
+        self.one(SOCKET).is_some()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether both sets hold the same descriptors with the same labels.
+    pub fn is(&self, other: &Self) -> bool {
+        let mut pairs = self.0.iter().zip(&other.0);
+        self.0.len() == other.0.len() && pairs.all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+    }
+
+    /// Returns the descriptors of one kind, each with the rest of its label.
+    pub fn all(&self, kind: &'static str) -> impl Iterator<Item = (&str, &Arc<File>)> {
+        let all = self.0.iter().map(|(label, file)| (split(label), file));
+        all.filter_map(move |((first, rest), file)| (first == kind).then_some((rest, file)))
+    }
+
+    pub fn one(&self, kind: &'static str) -> Option<&File> {
+        self.all(kind).next().map(|(_, file)| &**file)
+    }
+
+    /// Keeps only the descriptors of these kinds.
+    pub fn retain(&mut self, kinds: &[&str]) {
+        self.0.retain(|(label, _)| kinds.contains(&split(label).0));
+    }
+
+    pub fn hooks(&self) -> Vec<Hook> {
+        let hook = |(rest, link): (&str, &Arc<File>)| {
+            let (card, is_open) = split(rest);
+            Some(Hook {
+                card: card.parse().ok()?,
+                link: link.clone(),
+                is_open: is_open.parse().ok()?,
+            })
+        };
+        self.all(HOOK).filter_map(hook).collect()
+    }
+
+    /// Returns whether the set belongs to the data directory with this lock file.
+    pub fn is_of(&self, lock: &File) -> bool {
+        let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
+        self.one(LOCK).and_then(identity) == identity(lock)
+    }
+
+    /// Returns when the data directory was last locked, or `None` if it was removed. A process that takes the
+    /// lock also writes to the lock file.
+    pub fn taken_at(&self) -> Option<SystemTime> {
+        let lock = self.one(LOCK)?.metadata().ok()?;
+        lock.modified().ok().filter(|_| lock.nlink() > 0)
+    }
+
+    /// Returns when the last forwarding lease expires, as time since boot.
+    pub fn lease(&self) -> Duration {
+        let ends = self.leases().map(|lease| lease[0].0[0].load(Relaxed));
+        Duration::from_nanos(ends.max().unwrap_or(0))
+    }
+
+    /// Stops these XDP programs from forwarding, and writes their counters to disk. This is idempotent,
+    /// because the file holds totals.
+    ///
+    /// # Errors
+    /// The counters could not be saved. Forwarding has still stopped.
+    pub fn close(&self) -> io::Result<()> {
+        self.leases().for_each(|lease| lease[0].0[0].store(0, Relaxed));
+        wait_for_packets();
+        let Some(file) = self.one(SUMS) else { return Ok(()) };
+        let text = counter_files::to_text(&self.sums()?);
+        file.set_len(0)?;
+        file.write_all_at(text.as_bytes(), 0)?;
+        file.sync_data()
+    }
+
+    fn leases(&self) -> impl Iterator<Item = Mapping> {
+        self.all(LEASE).filter_map(|(_, map)| Mapping::of(map, 1).ok())
+    }
+
+    /// Returns the traffic totals by Acct-Session-Id. Only sessions in the checkpoint or in a ledger are
+    /// included, so sessions whose accounting is complete drop out.
+    fn sums(&self) -> io::Result<HashMap<String, Totals>> {
+        let parse = |file: &File| text_of(file).map(|text| counter_files::salvage(&text).0);
+        let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
+        let mut sums = files.next().unwrap_or_default();
+        let before = counter_files::highest(files);
+        for (id, totals) in &before {
+            if let Some(sum) = sums.get_mut(id) {
+                *sum = sum.highest(*totals);
+            }
+        }
+        for (process, ledger) in self.all(LEDGER) {
+            for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.counted(process, ledger)? {
+                let sum = sums
+                    .entry(id)
+                    .or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
+                *sum = sum.plus(Totals {
+                    rx_packets,
+                    rx_octets,
+                    tx_packets,
+                    tx_octets,
+                    drops: 0,
+                });
+            }
+        }
+        sums.retain(|_, sum| *sum != Totals::default());
+        Ok(sums)
+    }
+
+    fn counted(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
+        let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<CacheLine>())?;
+        let shape = Shape::of(&lines)
+            .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
+        let slots = self.all(SLOTS).find(|(of, _)| *of == process);
+        let slots = slots
+            .map(|(_, map)| Mapping::of(map, 2 * shape.pairs))
+            .transpose()?;
+        Ok(ledger::read(shape, &lines, slots.as_deref().unwrap_or_default()))
+    }
+}
+
+/// Reads the whole file from the start, regardless of the file offset, which is shared with other processes.
+pub fn text_of(file: &File) -> io::Result<String> {
+    let mut octets = vec![0; file.metadata()?.len() as usize];
+    file.read_exact_at(&mut octets, 0)?;
+    String::from_utf8(octets).map_err(io::Error::other)
+}
+
+fn split(label: &str) -> (&str, &str) {
+    label.split_once(' ').unwrap_or((label, ""))
+}

@@ -1,0 +1,97 @@
+//! Records how a daemon set up its sockets and TUN interface, so that the next daemon can tell whether it can adopt
+//! them.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use holdfast_config::Config;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+/// The settings of the sockets and the TUN interface. The keeper holds them as JSON.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkSetup {
+    listen: Vec<SocketAddr>,
+    tun: String,
+    address: Ipv4Addr,
+    offload: bool,
+    /// The anycast addresses, and the kernel routing table through which routes are passed to BIRD.
+    anycast: Option<(Vec<IpAddr>, u32)>,
+    /// The routes of the pools.
+    pub routes: Vec<IpNet>,
+}
+
+impl NetworkSetup {
+    pub fn of(config: &Config) -> Self {
+        let anycast = config.anycast.as_ref();
+        Self {
+            listen: config.node.listen.clone(),
+            tun: config.tun.name.clone(),
+            address: config.gateway(),
+            offload: config.tun.offload,
+            anycast: anycast.map(|anycast| (anycast.addresses.clone(), anycast.table)),
+            routes: config.networks(),
+        }
+    }
+
+    /// Describes the first changed setting that prevents `next` from adopting this setup, if any.
+    pub fn change_to(&self, next: &Self) -> Option<&'static str> {
+        let changes = [
+            (self.listen != next.listen, "[node] listen has changed"),
+            (self.tun != next.tun, "[tun] name has changed"),
+            (self.address != next.address, "the gateway address has changed"),
+            (self.offload != next.offload, "[tun] offload has changed"),
+            (
+                self.anycast != next.anycast,
+                "[anycast] addresses or table has changed",
+            ),
+        ];
+        changes
+            .into_iter()
+            .find_map(|(is_so, what)| is_so.then_some(what))
+    }
+
+    /// Returns whether this setup uses a TUN name or a port that `other` needs.
+    pub fn is_in_way_of(&self, other: &Self) -> bool {
+        let collide = |a: &SocketAddr, b: &SocketAddr| {
+            a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+        };
+        let is_wanted = |ours| other.listen.iter().any(|theirs| collide(ours, theirs));
+        self.tun == other.tun || self.listen.iter().any(is_wanted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The JSON that the first release with a keeper wrote.
+    const STORED: &str = r#"{"listen":["192.0.2.1:1701"],"tun":"lns0","address":"100.64.0.1","offload":true,
+        "anycast":[["192.0.2.9"],200],"routes":["100.64.0.0/16"]}"#;
+
+    fn with(changes: &[(&str, &str)]) -> NetworkSetup {
+        let change = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
+        serde_json::from_str(&changes.iter().fold(STORED.to_owned(), change)).expect("a place")
+    }
+
+    #[test]
+    fn pools_may_change_and_nothing_else() {
+        assert_eq!(with(&[]).change_to(&with(&[("/16", "/15")])), None);
+        for change in [
+            ("1701", "1702"),
+            ("lns0", "lns1"),
+            ("0.1", "0.2"),
+            ("true", "false"),
+            ("200", "201"),
+        ] {
+            assert!(with(&[]).change_to(&with(&[change])).is_some(), "{change:?}");
+        }
+    }
+
+    #[test]
+    fn another_node_needs_its_own_tun_and_port() {
+        let is_in_way = |changes: &[(&str, &str)]| with(&[]).is_in_way_of(&with(changes));
+        let (tun, port) = (("lns0", "lns1"), ("1701", "1702"));
+        assert!(is_in_way(&[tun]) && is_in_way(&[port]) && is_in_way(&[tun, ("192.0.2.1", "0.0.0.0")]));
+        assert!(!is_in_way(&[tun, port]) && !is_in_way(&[tun, ("192.0.2.1", "192.0.2.2")]));
+    }
+}

@@ -1,0 +1,496 @@
+//! The other members of the cluster, as this node sees them.
+//!
+//! Any thread may read [`Members`]. The table thread writes it, and its failure detector ([`crate::table::thread::failure_detector`])
+//! decides which members are alive. Most submodules define messages between members, such as `agreement`,
+//! `leader_orders`, `handover`, `remote_orders` and `relayed`. [`Heard`] stores the received state that several threads
+//! need.
+
+pub mod call_history;
+mod cluster_view;
+pub mod config_consistency;
+pub mod config_diff;
+mod counters;
+pub mod diagnostic_queries;
+mod failover_candidates;
+pub mod fitness;
+pub mod frozen;
+pub mod handover;
+mod heartbeat_transports;
+pub mod host_addresses;
+pub mod joining;
+pub mod leader_commands;
+mod peer_state;
+pub mod placement;
+mod raft_transport;
+pub mod reclaim;
+pub mod relay_codec;
+pub mod remote_session_commands;
+mod restart_lock;
+mod ride_through_inputs;
+pub mod topics;
+pub mod traces;
+pub mod trunks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
+use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::{NodeId, Timers, replica};
+use tokio::sync::mpsc;
+
+pub use self::cluster_view::ClusterView;
+use self::config_consistency::{Agreement, Agreements};
+pub use self::failover_candidates::StandIns;
+use self::handover::HandOver;
+use self::host_addresses::Hosts;
+use self::joining::Knock;
+use self::leader_commands::LeaderOrders;
+pub use self::peer_state::{FromPeer, Heard};
+pub use self::raft_transport::PeersTransport;
+use self::remote_session_commands::RemoteOrders;
+use self::restart_lock::Voter;
+use holdfast_config::{Config, MemberConfig};
+use holdfast_io::{Entrance, clock};
+
+use crate::peers::{Frame, PeersHandle};
+use crate::traffic::Reports;
+
+/// How many log entries a member may lag and still be considered caught up. This allows for the entries
+/// between two of its reports.
+const BEHIND_MAX: u64 = 10_000;
+
+/// This node's view of the cluster's members, readable from any thread.
+#[derive(Debug)]
+pub struct Members {
+    pub(crate) peers: PeersHandle,
+    pub(crate) witnesses: ArcSwap<BTreeSet<NodeId>>,
+    pub(crate) heard: Arc<Heard>,
+    /// The committed Raft membership. The configuration file may differ.
+    pub(crate) group: ArcSwap<replica::Members>,
+    pub(crate) alive: ArcSwap<BTreeSet<NodeId>>,
+    /// The last applied log index that each member has reported.
+    pub(crate) applied: ArcSwap<BTreeMap<NodeId, u64>>,
+    /// The end of this node's ownership lease, in milliseconds of CLOCK_BOOTTIME.
+    pub(crate) fresh_until_ms: AtomicU64,
+    pub(crate) lonely: AtomicBool,
+    /// How long this node may keep forwarding while it is out of sync with the leader.
+    pub(crate) isolation_limit: Duration,
+    /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's thread hangs.
+    pub(crate) forward_until_ms: AtomicU64,
+    /// Every node that still forwards has applied this log entry.
+    pub(crate) horizon: AtomicU64,
+    /// This node's reachability of the LACs and the core, which it reports to the other members.
+    pub(crate) own_ways: ArcSwap<Ways>,
+    /// The reachability that each live member reports, including this node.
+    pub(crate) ways: ArcSwap<BTreeMap<NodeId, Ways>>,
+    /// Each member's level of service. Groups go to the members with the highest level.
+    pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
+    /// The live members whose disks are full.
+    pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
+    /// The health of the living members, including this node.
+    pub(crate) health: ArcSwap<BTreeMap<NodeId, Health>>,
+    pub(crate) timing: ArcSwap<Timing>,
+    /// `[cluster] failure_timeout`.
+    pub(crate) shortest_timeout: ArcSwap<Duration>,
+}
+
+/// The cluster's timers, and the measurements from which they are derived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Timing {
+    /// The timers currently in use.
+    pub timers: Timers,
+    /// The longest failure timeout that any member needs.
+    pub needed_timeout: Duration,
+    /// The round-trip time from this node to each other member.
+    pub round_trips: BTreeMap<NodeId, Duration>,
+}
+
+impl Members {
+    /// Creates the view, with no member marked alive yet.
+    pub fn new(
+        peers: PeersHandle,
+        witnesses: BTreeSet<NodeId>,
+        isolation_limit: Duration,
+        heard: Arc<Heard>,
+    ) -> Self {
+        let _ = heard.counters.peers.set(peers.clone());
+        Self {
+            peers,
+            witnesses: ArcSwap::from_pointee(witnesses),
+            heard,
+            group: ArcSwap::default(),
+            alive: ArcSwap::default(),
+            applied: ArcSwap::default(),
+            fresh_until_ms: AtomicU64::new(0),
+            lonely: AtomicBool::new(false),
+            isolation_limit,
+            forward_until_ms: AtomicU64::new(0),
+            horizon: AtomicU64::new(0),
+            own_ways: ArcSwap::default(),
+            ways: ArcSwap::default(),
+            services: ArcSwap::default(),
+            full: ArcSwap::default(),
+            health: ArcSwap::default(),
+            timing: ArcSwap::default(),
+            shortest_timeout: ArcSwap::default(),
+        }
+    }
+
+    /// Returns the connections to the other members.
+    pub fn peers(&self) -> &PeersHandle {
+        &self.peers
+    }
+
+    /// Sets the packet threads that receive what other nodes relay to this one. Only the first call has an
+    /// effect.
+    pub fn open(&self, entrance: Entrance) {
+        let _ = self.heard.entrance.set(entrance);
+    }
+
+    /// Returns the comparison of the members' configurations.
+    pub fn agreements(&self) -> &Agreements {
+        &self.heard.agreements
+    }
+
+    /// Applies a reloaded configuration: connects to new members, disconnects from removed ones, and sends
+    /// the new digests.
+    pub fn reconfigure(&self, config: &Config) {
+        self.witnesses.store(Arc::new(witnesses(&config.members)));
+        self.set_shortest_timeout(config);
+        self.connect(config);
+        let agreement = Agreement::of(config);
+        self.heard.agreements.reconfigure(agreement);
+        self.peers.set_configuration(agreement.encode());
+        // A member that misses this message gets the digests with the next Hello.
+        self.peers.order_all(&agreement.encode());
+    }
+
+    /// Takes `[cluster] failure_timeout` from the configuration.
+    pub fn set_shortest_timeout(&self, config: &Config) {
+        let timeout = config.cluster.as_ref().map(|cluster| cluster.failure_timeout);
+        self.shortest_timeout.store(Arc::new(timeout.unwrap_or_default()));
+    }
+
+    /// Returns the cluster's timers, and the measurements from which they are derived.
+    pub fn timing(&self) -> Arc<Timing> {
+        self.timing.load_full()
+    }
+
+    /// Returns the thread health that a live member reports.
+    pub fn health(&self, node: NodeId) -> Health {
+        self.health.load().get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns the best confirmed reachability among the other nodes that serve subscribers and are not sick,
+    /// or `None` if there is no such node.
+    pub fn best_stand_in(&self) -> Option<Extent> {
+        let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
+        self.heard.stand_ins.best(clock::since_boot(), serves)
+    }
+
+    /// Whether a member that still runs has begun to stop.
+    pub fn is_any_stopping(&self) -> bool {
+        self.heard.stopping.load().iter().any(|node| self.is_alive(*node))
+    }
+
+    /// Whether this node can forward, and every other node is sick, down or has worse routes.
+    pub fn is_indispensable(&self) -> bool {
+        !self.is_isolated() && self.best_stand_in() < Some(self.own_ways.load().now())
+    }
+
+    /// Tells a member that an operator has drained it.
+    pub fn tell_drained(&self, node: NodeId, me: NodeId) {
+        if node == me {
+            self.heard.drained.store(true, Relaxed);
+        } else {
+            self.peers
+                .send(node, Frame::Order(handover::Notice::Drained.encode()));
+        }
+    }
+
+    /// Whether an operator has drained this node since the last call.
+    pub fn take_drained(&self) -> bool {
+        self.heard.drained.swap(false, Relaxed)
+    }
+
+    /// While this is set, the node does not ask for groups.
+    pub fn set_resetting_links(&self, is_so: bool) {
+        self.heard.resets_links.store(is_so, Relaxed);
+    }
+
+    /// See [`Self::set_resetting_links`].
+    pub fn is_resetting_links(&self) -> bool {
+        self.heard.resets_links.load(Relaxed)
+    }
+
+    /// Connects to the configured members. Members that were deleted from the configuration stay connected
+    /// until they have left the Raft group.
+    fn connect(&self, config: &Config) {
+        let group = self.group();
+        let peers = self.peers.status().into_iter().map(|peer| peer.member);
+        let leaving = peers.filter(|member| group.contains(member.id) && !config.has_member(member.id));
+        let all: Vec<MemberConfig> = config.members.iter().cloned().chain(leaving).collect();
+        self.peers.set_members(&all);
+    }
+
+    /// Disconnects from members that are neither in the configuration nor in the Raft group.
+    pub fn forget_removed(&self, config: &Config) {
+        let group = self.group();
+        let is_left = |node| !group.contains(node) && !config.has_member(node);
+        if self.peers.status().iter().any(|peer| is_left(peer.member.id)) {
+            self.connect(config);
+        }
+    }
+
+    /// Returns the Raft membership as known to this node.
+    pub fn group(&self) -> Arc<replica::Members> {
+        self.group.load_full()
+    }
+
+    /// Whether a member answers, as far as this node can tell.
+    pub fn is_alive(&self, node: NodeId) -> bool {
+        self.alive.load().contains(&node)
+    }
+
+    /// Returns the live members, including this node.
+    pub fn alive(&self) -> BTreeSet<NodeId> {
+        BTreeSet::clone(&self.alive.load())
+    }
+
+    /// Returns the last applied log index that each member has reported.
+    pub fn applied(&self) -> Arc<BTreeMap<NodeId, u64>> {
+        self.applied.load_full()
+    }
+
+    /// Returns the pending commands for the leader.
+    pub fn leader_orders(&self) -> &LeaderOrders {
+        &self.heard.leader_orders
+    }
+
+    /// Returns the session queries between this node and other members.
+    pub fn inquiries(&self) -> &diagnostic_queries::Inquiries {
+        &self.heard.inquiries
+    }
+
+    /// Returns the CoA and Disconnect requests that are forwarded between nodes.
+    pub fn remote_orders(&self) -> &RemoteOrders {
+        &self.heard.remote_orders
+    }
+
+    /// Returns a warning for each problem with the network paths between members.
+    pub fn way_warnings(&self) -> Vec<holdfast_management::api::Condition> {
+        self.heard.probe_ways.warnings()
+    }
+
+    /// Returns whether this node (`node`) was removed from the Raft group. Either it has applied the removal,
+    /// or other members report it and this node has no leader.
+    pub fn is_removed(&self, node: NodeId) -> bool {
+        let group = self.group.load();
+        let knows = !group.voters.is_empty() && !group.contains(node);
+        knows || (self.is_lonely() && self.heard.leader_orders.no_member_says().is_some())
+    }
+
+    /// Returns the end of this node's lease. Until then, it may send frames that do not wait for a commit.
+    pub fn fresh_until(&self) -> Duration {
+        Duration::from_millis(self.fresh_until_ms.load(Acquire))
+    }
+
+    /// Whether a quorum has recently confirmed what this node owns.
+    pub fn has_lease(&self) -> bool {
+        holdfast_io::clock::since_boot() < self.fresh_until()
+    }
+
+    /// Traffic that other members have counted.
+    pub fn reports(&self) -> &Reports {
+        &self.exchange().reports
+    }
+
+    /// Returns whether a member has connected since the last call. That member may have missed earlier
+    /// counter reports.
+    pub fn has_newcomer(&self) -> bool {
+        self.heard.newcomer.swap(false, Relaxed)
+    }
+
+    /// Whether there has been no quorum or no leader for a while, so that nothing can be acknowledged here.
+    pub fn is_lonely(&self) -> bool {
+        self.lonely.load(Relaxed)
+    }
+
+    /// Returns whether this node must not forward, because it has been out of sync with the leader for too
+    /// long or has never been in sync.
+    pub fn is_isolated(&self) -> bool {
+        clock::since_boot() >= Duration::from_millis(self.forward_until_ms.load(Relaxed))
+    }
+
+    /// Returns the last log index that all nodes which still forward have applied.
+    pub fn horizon(&self) -> u64 {
+        self.horizon.load(Relaxed)
+    }
+
+    /// Returns whether a live member's disk is full. Such a member accepts no new calls and gets no groups.
+    pub fn is_full(&self, node: NodeId) -> bool {
+        self.full.load().contains(&node)
+    }
+
+    /// Sets this node's reachability, which is then reported to the other members.
+    pub fn set_ways(&self, ways: Ways) {
+        self.own_ways.store(Arc::new(ways));
+    }
+
+    /// Returns the reachability of a live member, which may be this node.
+    pub fn ways(&self, node: NodeId) -> Ways {
+        self.ways.load().get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns the best confirmed reachability among the other members except witnesses, or `None` if there
+    /// is no such member.
+    pub fn best_of_others(&self, me: NodeId) -> Option<Extent> {
+        placement::best_reachability(&self.ways.load(), me, &self.witnesses.load())
+    }
+
+    /// Returns whether another member has, or has had, a route to the core.
+    pub fn others_reach_core(&self, me: NodeId) -> bool {
+        placement::others_reach_core(&self.ways.load(), me)
+    }
+
+    /// What the other members have reported about trunks and pseudowires.
+    pub fn trunks(&self) -> &trunks::TrunkReports {
+        &self.heard.trunks
+    }
+
+    /// Returns the listeners for message types that other crates define.
+    pub fn topics(&self) -> &topics::Listeners {
+        &self.heard.topics
+    }
+
+    /// Returns the addresses of the other members' hosts and neighbouring routers.
+    pub fn hosts(&self) -> &Hosts {
+        &self.heard.hosts
+    }
+
+    /// Whether a member could be given groups now.
+    pub fn can_own(&self, node: NodeId) -> bool {
+        self.is_alive(node) && self.may_own(node)
+    }
+
+    /// Returns the nodes among `nodes` with the highest confirmed level of service, preferring those that are
+    /// not sick.
+    pub fn fit(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
+        without_sick(most_able(nodes, &self.services.load()), &self.health.load())
+    }
+
+    /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is being stopped.
+    pub fn unwilling_leaders(&self) -> BTreeSet<NodeId> {
+        let full = self.full.load();
+        let stopping = self.heard.stopping.load();
+        let witnesses = self.witnesses.load();
+        let unwilling = witnesses.iter().chain(full.iter()).chain(stopping.iter());
+        let health = self.health.load();
+        let sick = health.iter().filter(|(_, health)| health.is_sick());
+        unwilling.chain(sick.map(|(node, _)| node)).copied().collect()
+    }
+
+    /// Returns whether another connected member could be given groups, now or as soon as it answers
+    /// heartbeats.
+    pub fn could_take_over(&self) -> bool {
+        self.peers.connected().into_iter().any(|node| self.may_own(node))
+    }
+
+    fn may_own(&self, node: NodeId) -> bool {
+        let is_stopping = self.heard.stopping.load().contains(&node);
+        !self.is_witness(node) && !is_stopping && self.group().voters.contains(&node)
+    }
+
+    /// Notifies the other members that this node is stopping.
+    pub fn announce_stop(&self) {
+        // A member that misses this message detects the stop when the node is gone.
+        self.peers.order_all(&handover::Notice::Stopping.encode());
+    }
+
+    /// Takes the receiver for other members' handover requests. Later calls return `None`.
+    pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandOver>> {
+        let ordered = &self.heard.ordered;
+        ordered.lock().expect("nothing panics with it locked").take()
+    }
+
+    /// Returns the pending join requests of other nodes.
+    pub fn knocks(&self) -> BTreeMap<NodeId, Knock> {
+        self.heard.knocks.waiting(|node| self.heard.boot(node))
+    }
+
+    /// Sends this node's join request to all connected members.
+    pub fn knock(&self) {
+        let knock = Knock {
+            boot: self.peers.boot(),
+            has_lost: false,
+        };
+        // The caller repeats the request, so a lost one does no harm.
+        self.peers.order_all(&knock.encode());
+    }
+
+    /// Grants a member the restart lock. Call this only on the leader, with its Raft `term`.
+    ///
+    /// # Errors
+    /// The member must not restart yet. The text explains what it has to wait for.
+    pub fn take_turn(&self, node: NodeId, term: u64, now: Duration) -> Result<(), String> {
+        let group = self.group();
+        let voters = group.voters.iter().map(|voter| self.voter(*voter, node));
+        let voters: Vec<Voter> = voters.collect();
+        let turns = &self.heard.turns;
+        let mut turns = turns.lock().expect("nothing panics with the turns locked");
+        turns.handle_wish(node, term, &voters, now)
+    }
+
+    /// Whether another member could do all the work of `node` now.
+    pub fn has_healthy_stand_in(&self, node: NodeId) -> bool {
+        let group = self.group();
+        let others = group.voters.iter().filter(|voter| **voter != node);
+        others
+            .map(|voter| self.voter(*voter, node))
+            .any(|voter| !voter.is_witness && !voter.is_stopping && voter.lacks.is_none())
+    }
+
+    /// Describes the voter `node`, including any problem that `other` does not share. A route that both lack
+    /// does not make `other` indispensable.
+    fn voter(&self, node: NodeId, other: NodeId) -> Voter {
+        let beside = self.ways(other);
+        let applied = self.applied();
+        let furthest = applied.values().copied().max().unwrap_or_default();
+        let behind = furthest.saturating_sub(applied.get(&node).copied().unwrap_or_default());
+        let (is_witness, ways) = (self.is_witness(node), self.ways(node));
+        let lacks = match () {
+            () if !self.is_alive(node) => Some("does not answer"),
+            () if behind > BEHIND_MAX => Some("has not caught up yet"),
+            () if self.health(node).is_sick() && !self.health(other).is_sick() => Some("is stalling"),
+            () if is_witness => None,
+            () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
+            () if self.is_unfit(node) && !self.is_unfit(other) => Some("lacks a filter or RADIUS"),
+            () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no route to the LACs"),
+            () if beside.core.is_sure() && !ways.core.is_sure() => Some("has no route to the core"),
+            () => None,
+        };
+        Voter {
+            node,
+            boot: self.heard.boot(node),
+            is_witness,
+            is_stopping: self.heard.stopping.load().contains(&node),
+            lacks,
+        }
+    }
+
+    /// Returns whether a member is a witness, which owns no groups.
+    pub fn is_witness(&self, node: NodeId) -> bool {
+        self.witnesses.load().contains(&node)
+    }
+}
+
+/// Returns the IDs of the members that are configured as witnesses.
+pub fn witnesses(members: &[MemberConfig]) -> BTreeSet<NodeId> {
+    let witnesses = members.iter().filter(|member| member.witness);
+    witnesses.map(|member| member.id).collect()
+}

@@ -1,0 +1,363 @@
+//! Compares the members' configurations: which settings must be equal, and which members differ.
+//!
+//! Each node sends digests of its configuration in its Hello, and again after a reload. Different pools could give one
+//! address to two subscribers, so a node refuses to start if its pools differ from the cluster's. A running node only
+//! warns, because stopping it would cost sessions. Every other difference, including that of the clocks, is only a
+//! warning, because no session depends on it.
+//!
+//! The three digests in the Hello are fixed, because earlier releases accept no others. [`Settings`] covers all keys.
+
+mod digests;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+
+pub use self::digests::Agreement;
+use super::config_diff::Settings;
+use crate::peers::{Hello, Past};
+
+const LOG_TARGET: &str = "holdfast::members::agreement";
+
+/// The smallest clock difference that is reported, in seconds.
+const CLOCK_OFF_MIN_S: u64 = 60;
+
+/// Releases that support this table version send fitness notes.
+const FITNESS_FROM: u32 = 12;
+
+/// A difference between a member and this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// The two nodes support no common session table version.
+    Versions {
+        /// The member's software version.
+        program: String,
+        /// The oldest and newest table versions that the member supports.
+        theirs: (u32, u32),
+        /// The oldest and newest table versions that this node supports.
+        ours: (u32, u32),
+    },
+    /// Names, prefixes and gateways of `[[pool]]`.
+    Pools,
+    /// `[[member]]`, or `[cluster] isolation_limit`
+    Members,
+    /// `[[lac]]`, `[[user]]`, policies or filters, including secrets and passwords.
+    Subscribers,
+    /// The offset of the member's wall clock in seconds, positive if it is ahead.
+    Clock(i64),
+    /// The configuration sections that differ, each with its keys if only a few differ.
+    Sections(Vec<String>),
+}
+
+/// Compares this node's configuration digests with those that the other members last sent.
+#[derive(Debug)]
+pub struct Agreements(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    settings: Settings,
+    ours: Agreement,
+    versions: (u32, u32),
+    heard: BTreeMap<NodeId, Heard>,
+}
+
+#[derive(Debug)]
+struct Heard {
+    boot: u64,
+    settings: Settings,
+    /// The result of comparing `settings` with those of this node.
+    sections: Vec<String>,
+    program: String,
+    versions: (u32, u32),
+    agreement: Option<Agreement>,
+    past: Past,
+    generation: u64,
+    /// How many seconds the member's clock is ahead of ours, if the difference is large enough to report.
+    ahead: Option<i64>,
+    /// The differences that were last logged.
+    logged: Vec<Difference>,
+}
+
+impl Difference {
+    /// Returns whether this difference prevents a node from joining the cluster.
+    pub fn is_grave(&self) -> bool {
+        matches!(self, Self::Versions { .. } | Self::Pools)
+    }
+
+    /// Describes the difference and its remedy.
+    pub fn text(&self, node: NodeId) -> String {
+        match self {
+            Self::Versions {
+                program,
+                theirs,
+                ours,
+            } => format!(
+                "node {node} (version {program}) supports session table versions {} to {}, but this node \
+                 (version {}) supports {} to {}: the two nodes are incompatible; upgrade the older one",
+                theirs.0,
+                theirs.1,
+                env!("CARGO_PKG_VERSION"),
+                ours.0,
+                ours.1
+            ),
+            Self::Pools => format!(
+                "node {node} has different pools: use the same [[pool]] name, prefixes and gateway in the \
+                 configuration of all members, then run \"holdfast reload\" on the running members and start \
+                 the others"
+            ),
+            Self::Members => format!(
+                "node {node} has a different member list or isolation limit: use the same [[member]] \
+                 sections and [cluster] isolation_limit on all members, then run \"holdfast reload\" on \
+                 each; a change to the isolation limit or to a node's own [[member]] needs a restart of that \
+                 node"
+            ),
+            Self::Subscribers => format!(
+                "node {node} has different LACs, policies, filters, users or secrets: use the same [[lac]], \
+                 [[policy]], [[filter]] and [[user]] sections on all members, then run \"holdfast reload\" \
+                 on each"
+            ),
+            Self::Sections(sections) => format!(
+                "node {node} has different settings in {}: use the same settings on all members, then run \
+                 \"holdfast reload\" on each, and restart a member if the reload asks for it",
+                sections.join(", ")
+            ),
+            Self::Clock(ahead) => format!(
+                "the clock of node {node} is {} {} this node's clock; synchronize both with NTP. Sessions \
+                 are not affected, but certificate validation and event timestamps depend on the clocks",
+                span(ahead.unsigned_abs()),
+                if *ahead > 0 { "ahead of" } else { "behind" }
+            ),
+        }
+    }
+}
+
+/// Formats a duration roughly, in seconds, minutes, hours or days.
+pub fn span(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} minutes", seconds / 60),
+        7_200..172_800 => format!("{} hours", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+impl Agreements {
+    /// Creates the state with no member reports. `versions` holds the oldest and newest table versions that
+    /// this release supports.
+    pub fn new(ours: Agreement, versions: (u32, u32)) -> Self {
+        Self(Mutex::new(State {
+            settings: Settings::default(),
+            ours,
+            versions,
+            heard: BTreeMap::new(),
+        }))
+    }
+
+    /// Records a member's Hello.
+    pub fn hello(&self, node: NodeId, hello: &Hello) {
+        let mut state = self.state();
+        let (logged, settings) = match state.heard.remove(&node) {
+            Some(before) if before.boot == hello.boot => (before.logged, before.settings),
+            // A new process may run a release that sends no settings.
+            Some(before) => (before.logged, Settings::default()),
+            None => Default::default(),
+        };
+        let heard = Heard {
+            boot: hello.boot,
+            sections: state.settings.differences(&settings),
+            settings,
+            program: hello.program.clone(),
+            versions: (hello.oldest_version, hello.newest_version),
+            agreement: Agreement::decode(&hello.configuration),
+            past: hello.past.clone(),
+            generation: hello.lineage.generation,
+            ahead: None,
+            logged,
+        };
+        state.heard.insert(node, heard);
+        state.log(node);
+    }
+
+    /// Records a member's new digests after its reload.
+    pub fn changed(&self, node: NodeId, agreement: Agreement) {
+        let mut state = self.state();
+        if let Some(heard) = state.heard.get_mut(&node) {
+            heard.agreement = Some(agreement);
+            state.log(node);
+        }
+    }
+
+    /// Records the per-key digests that a member has sent.
+    pub(super) fn set_settings_of(&self, node: NodeId, settings: Settings) {
+        let mut state = self.state();
+        let sections = state.settings.differences(&settings);
+        if let Some(heard) = state.heard.get_mut(&node) {
+            (heard.settings, heard.sections) = (settings, sections);
+            state.log(node);
+        }
+    }
+
+    /// Sets the digests of this node's keys.
+    pub(super) fn set_own_settings(&self, settings: Settings) {
+        let mut state = self.state();
+        for heard in state.heard.values_mut() {
+            heard.sections = settings.differences(&heard.settings);
+        }
+        state.settings = settings;
+        for node in Vec::from_iter(state.heard.keys().copied()) {
+            state.log(node);
+        }
+    }
+
+    /// Whether a member runs a release that neither sends nor reads fitness notes.
+    pub fn is_before_fitness(&self, node: NodeId) -> bool {
+        self.state()
+            .heard
+            .get(&node)
+            .is_some_and(|heard| heard.versions.1 < FITNESS_FROM)
+    }
+
+    /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
+    /// (`ours`).
+    pub fn clock(&self, node: NodeId, theirs: Duration, ours: Duration) {
+        let ahead = theirs.as_secs().cast_signed() - ours.as_secs().cast_signed();
+        let mut state = self.state();
+        let Some(heard) = state.heard.get_mut(&node) else {
+            return;
+        };
+        let is_said = |said: i64| said.abs_diff(ahead) < CLOCK_OFF_MIN_S / 2;
+        if heard.ahead.is_some_and(is_said) && ahead.unsigned_abs() >= CLOCK_OFF_MIN_S / 2 {
+            return;
+        }
+        heard.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MIN_S);
+        state.log(node);
+    }
+
+    /// Sets this node's digests after a reload.
+    pub fn reconfigure(&self, ours: Agreement) {
+        let mut state = self.state();
+        state.ours = ours;
+        let nodes: Vec<NodeId> = state.heard.keys().copied().collect();
+        nodes.into_iter().for_each(|node| state.log(node));
+    }
+
+    /// Returns the known differences between a member and this node.
+    pub fn differences(&self, node: NodeId) -> Vec<Difference> {
+        self.state().differences(node)
+    }
+
+    /// Returns whether a member is known to have different `[[member]]` sections.
+    pub fn has_other_members(&self, node: NodeId) -> bool {
+        self.differences(node).contains(&Difference::Members)
+    }
+
+    /// Returns the cluster history that each member last reported. After a recovery, a joining node can also
+    /// reach nodes with obsolete data, whose history is treated as empty.
+    pub fn pasts(&self) -> BTreeMap<NodeId, Past> {
+        let heard = &self.state().heard;
+        let newest = heard.values().map(|heard| heard.generation).max();
+        let past = |heard: &Heard| match Some(heard.generation) == newest {
+            true => heard.past.clone(),
+            false => Past::default(),
+        };
+        heard.iter().map(|(node, heard)| (*node, past(heard))).collect()
+    }
+
+    /// Returns why this node must not start: it is incompatible with the majority of the known members,
+    /// counting itself. In a tie, the leader's side wins.
+    pub fn refusal(&self, leader: NodeId) -> Option<String> {
+        let state = self.state();
+        let grave = |node: NodeId| state.differences(node).into_iter().find(Difference::is_grave);
+        let against: Vec<(NodeId, Difference)> = state
+            .heard
+            .keys()
+            .filter_map(|node| grave(*node).map(|difference| (*node, difference)))
+            .collect();
+        let agreeing = state.heard.len() - against.len() + 1;
+        let leads = |found: &&(NodeId, Difference)| found.0 == leader;
+        let named = match against.len().cmp(&agreeing) {
+            std::cmp::Ordering::Less => None,
+            std::cmp::Ordering::Equal => against.iter().find(leads),
+            std::cmp::Ordering::Greater => against.iter().find(leads).or(against.first()),
+        };
+        named.map(|(node, difference)| difference.text(*node))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nothing panics with the agreements locked")
+    }
+}
+
+impl State {
+    fn differences(&self, node: NodeId) -> Vec<Difference> {
+        let Some(heard) = self.heard.get(&node) else {
+            return Vec::new();
+        };
+        let mut found = Vec::new();
+        if heard.versions.0 > self.versions.1 || heard.versions.1 < self.versions.0 {
+            found.push(Difference::Versions {
+                program: heard.program.clone(),
+                theirs: heard.versions,
+                ours: self.versions,
+            });
+        }
+        found.extend(heard.ahead.map(Difference::Clock));
+        if let Some(theirs) = &heard.agreement {
+            let parts = [
+                (theirs.pools != self.ours.pools, Difference::Pools),
+                (theirs.members != self.ours.members, Difference::Members),
+                (
+                    theirs.subscribers != self.ours.subscribers,
+                    Difference::Subscribers,
+                ),
+            ];
+            found.extend(
+                parts
+                    .into_iter()
+                    .filter_map(|(differs, what)| differs.then_some(what)),
+            );
+        }
+        if !heard.sections.is_empty() {
+            found.push(Difference::Sections(heard.sections.clone()));
+        }
+        found
+    }
+
+    /// Logs each difference once, however often the member reconnects.
+    fn log(&mut self, node: NodeId) {
+        let found = self.differences(node);
+        let Some(heard) = self.heard.get_mut(&node) else {
+            return;
+        };
+        for difference in found.iter().filter(|found| !heard.logged.contains(found)) {
+            match difference.is_grave() {
+                true => tracing::error!(
+                    target: LOG_TARGET,
+                    node = node.get(),
+                    "the members disagree: {}",
+                    difference.text(node)
+                ),
+                false => tracing::warn!(
+                    target: LOG_TARGET,
+                    node = node.get(),
+                    "the members disagree: {}",
+                    difference.text(node)
+                ),
+            }
+        }
+        if found.is_empty() && !heard.logged.is_empty() {
+            tracing::info!(
+                target: LOG_TARGET,
+                node = node.get(),
+                "a member's configuration and clock match this node's again"
+            );
+        }
+        heard.logged = found;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,175 @@
+//! Tests of the comparison of the members' configurations.
+
+use holdfast_config::DefaultPools;
+
+use super::digests::{DIGEST, lac_text, policy_text};
+use super::*;
+
+fn agreement(pools: u8, subscribers: u8) -> Agreement {
+    Agreement {
+        pools: [pools; DIGEST],
+        members: [0; DIGEST],
+        subscribers: [subscribers; DIGEST],
+    }
+}
+
+fn hello(node: NodeId, versions: (u32, u32), said: Vec<u8>) -> Hello {
+    Hello {
+        cluster_id: "c".into(),
+        node,
+        program: "9.9".into(),
+        oldest_version: versions.0,
+        newest_version: versions.1,
+        configuration: said,
+        boot: 1,
+        lineage: holdfast_cluster::replica::Lineage::default(),
+        past: Past::default(),
+    }
+}
+
+fn heard(said: &[(u64, Agreement)]) -> Agreements {
+    let agreements = Agreements::new(agreement(1, 1), (1, 2));
+    for (node, theirs) in said {
+        agreements.hello(
+            NodeId::new(*node),
+            &hello(NodeId::new(*node), (1, 2), theirs.encode()),
+        );
+    }
+    agreements
+}
+
+#[test]
+fn what_is_told_is_understood() {
+    let said = agreement(1, 2).encode();
+    assert_eq!(Agreement::decode(&said), Some(agreement(1, 2)));
+    assert_eq!(Agreement::decode(&said[1..]), None);
+    assert_eq!(Agreement::decode(&[]), None);
+    let mut newer = said;
+    newer[0] = 2;
+    assert_eq!(Agreement::decode(&newer), None);
+}
+
+#[test]
+fn other_pools_than_most_have_are_refused() {
+    let (same, other) = (agreement(1, 1), agreement(2, 1));
+    assert_eq!(heard(&[]).refusal(NodeId::new(2)), None);
+    assert_eq!(
+        heard(&[(2, same), (3, other)]).refusal(NodeId::new(3)),
+        None,
+        "two against one"
+    );
+    assert!(heard(&[(2, other), (3, other)]).refusal(NodeId::new(1)).is_some());
+    assert!(
+        heard(&[(2, other)]).refusal(NodeId::new(2)).is_some(),
+        "the leader decides"
+    );
+    assert_eq!(heard(&[(2, other)]).refusal(NodeId::new(1)), None);
+    let text = heard(&[(2, other), (3, other)])
+        .refusal(NodeId::new(3))
+        .expect("refused");
+    assert!(text.contains("node 3 has different pools"), "{text}");
+}
+
+#[test]
+fn other_secrets_are_named_and_tolerated() {
+    let agreements = heard(&[(2, agreement(1, 9)), (3, agreement(1, 9))]);
+    assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
+    assert_eq!(agreements.refusal(NodeId::new(2)), None);
+    agreements.changed(NodeId::new(2), agreement(1, 1));
+    assert_eq!(agreements.differences(NodeId::new(2)), []);
+    agreements.reconfigure(agreement(1, 9));
+    assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
+    assert_eq!(agreements.differences(NodeId::new(3)), []);
+}
+
+#[test]
+fn a_clock_that_is_off_is_named_until_it_is_set() {
+    let agreements = heard(&[(2, agreement(1, 1))]);
+    let noon = Duration::from_secs(1_800_000_000);
+    let hour = Duration::from_secs(3_600);
+    let said = |theirs: Duration| {
+        agreements.clock(NodeId::new(2), theirs, noon);
+        agreements.differences(NodeId::new(2))
+    };
+    assert_eq!(said(noon + Duration::from_secs(59)), []);
+    let hour_ahead = said(noon + hour);
+    assert_eq!(hour_ahead, [Difference::Clock(3_600)]);
+    assert!(
+        hour_ahead[0]
+            .text(NodeId::new(2))
+            .contains("the clock of node 2 is 60 minutes ahead of")
+    );
+    assert_eq!(
+        said(noon + hour + Duration::from_secs(1)),
+        hour_ahead,
+        "one line is enough"
+    );
+    assert_eq!(said(noon - hour), [Difference::Clock(-3_600)]);
+    assert_eq!(agreements.refusal(NodeId::new(2)), None);
+    assert_eq!(said(noon), []);
+}
+
+#[test]
+fn versions_without_one_in_common_are_refused_and_overlapping_ones_not() {
+    let agreements = Agreements::new(agreement(1, 1), (2, 3));
+    agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (3, 4), Vec::new()));
+    assert_eq!(agreements.differences(NodeId::new(2)), []);
+    agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));
+    let text = agreements.refusal(NodeId::new(2)).expect("refused");
+    assert!(
+        text.contains("node 2 (version 9.9) supports session table versions 4 to 5"),
+        "{text}"
+    );
+}
+
+#[test]
+fn the_way_to_a_lac_is_each_nodes_own_and_of_no_concern_to_a_node_that_does_not_know_it() {
+    let text = "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
+                [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"s\"\n";
+    let parse = |more: &str| {
+        let text = format!("{text}{more}");
+        holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound")
+    };
+    let (plain, narrow) = (parse(""), parse("path_mtu = 1400\n"));
+    assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
+    assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
+    let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
+    let said_before = said_before.replace(", probe_interval: None", "");
+    let said_before = said_before.replace(
+        ", versions: [V2], require_digest: false, previous_secret: None, cookie: None, ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
+        "",
+    );
+    let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
+    assert_eq!(lac_text(&plain.lacs[0]), said_before);
+}
+
+#[test]
+fn a_policy_without_line_rates_has_the_digest_of_earlier_releases() {
+    let text = |more: &str| {
+        let config =
+            holdfast_config::test_config::with(&format!("[[policy]]\nname = 'p'\nrate_up = '1k'\n{more}"));
+        policy_text(&config.policies[0])
+    };
+    let earlier = "PolicyConfig { name: \"p\", rate_up: 1000, rate_down: 0, burst_up: 0, burst_down: 0, filters: [], \
+                   session_timeout: 0ns, idle_timeout: 0ns }";
+    assert_eq!(text(""), earlier);
+    assert_ne!(text("rate_mode = 'police'"), earlier);
+    assert_ne!(text("line_percent_up = 90"), text("line_percent_up = 91"));
+}
+
+#[test]
+fn secrets_and_pools_change_the_digests() {
+    let parse = |pool: &str, secret: &str| {
+        let text = format!(
+            "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
+             [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"{secret}\"\n"
+        );
+        Agreement::of(&holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound"))
+    };
+    let one = parse("100.64.0.0/24", "hunter2");
+    assert_eq!(one, parse("100.64.0.0/24", "hunter2"));
+    let secret = parse("100.64.0.0/24", "hunter3");
+    assert!(one.pools == secret.pools && one.subscribers != secret.subscribers);
+    let pool = parse("100.64.1.0/24", "hunter2");
+    assert!(one.pools != pool.pools && one.subscribers == pool.subscribers);
+}

@@ -1,0 +1,237 @@
+//! Queries the other members for session diagnostics, such as drop counters and negotiation state.
+//!
+//! Drop counters are kept by the node that forwards a packet, and the state of a negotiation by the session's
+//! owner; neither is in the table. A member of an older release ignores the query, and is reported as not
+//! having answered.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::records::Reason;
+use holdfast_management::api::TunnelIpsec;
+use prost::Message;
+use tokio::sync::mpsc;
+
+const QUESTION: u8 = 0xe0;
+const ANSWER: u8 = 0xe1;
+
+/// Maximum queued queries from other members. Further queries are dropped and counted in
+/// `orders_dropped_total`.
+const QUESTIONS_MAX: usize = 64;
+/// Maximum queued replies to one query. It exceeds the size of any cluster.
+const ANSWERS_MAX: usize = 64;
+
+/// A request for diagnostics of some sessions.
+#[derive(Clone, PartialEq, Message)]
+pub struct Question {
+    /// If not empty, selects the calls in setup whose user name matches this search text.
+    #[prost(string, tag = "1")]
+    pub who: String,
+    /// The sessions to report on, each as tunnel ID << 16 | session ID.
+    #[prost(uint32, repeated, tag = "2")]
+    pub sessions: Vec<u32>,
+}
+
+/// One member's reply to a diagnostic query.
+#[derive(Clone, PartialEq, Message)]
+pub struct Answer {
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: Vec<Observation>,
+}
+
+/// What one member observes about one session. See [`holdfast_management::api::Diagnosis`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Observation {
+    /// The session, as tunnel ID << 16 | session ID.
+    #[prost(uint32, tag = "1")]
+    pub session: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub drops: Vec<Drops>,
+    #[prost(bool, tag = "3")]
+    pub is_shaped: bool,
+    /// This field and the following ones come from the owner only.
+    #[prost(string, tag = "4")]
+    pub phase: String,
+    #[prost(bytes = "vec", tag = "5")]
+    pub user: Vec<u8>,
+    #[prost(message, optional, tag = "6")]
+    pub problem: Option<Reason>,
+    #[prost(uint32, tag = "7")]
+    pub unacknowledged: u32,
+    #[prost(uint32, tag = "8")]
+    pub unacknowledged_by_next_lns: u32,
+    #[prost(message, optional, tag = "9")]
+    pub ipsec: Option<IpsecState>,
+    #[prost(message, optional, tag = "10")]
+    pub ipsec_to_next_lns: Option<IpsecState>,
+    /// Set by any member that does not serve the session.
+    #[prost(message, optional, tag = "11")]
+    pub unserved: Option<Unserved>,
+}
+
+/// The wire form of [`holdfast_management::api::Unserved`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Unserved {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(string, tag = "2")]
+    pub undecodable: String,
+}
+
+/// The wire form of [`TunnelIpsec`].
+#[derive(Clone, PartialEq, Message)]
+pub struct IpsecState {
+    #[prost(string, tag = "1")]
+    mode: String,
+    #[prost(bool, tag = "2")]
+    is_missing: bool,
+    #[prost(string, tag = "3")]
+    text: String,
+}
+
+impl From<TunnelIpsec> for IpsecState {
+    fn from(
+        TunnelIpsec {
+            mode,
+            is_missing,
+            text,
+        }: TunnelIpsec,
+    ) -> Self {
+        Self {
+            mode,
+            is_missing,
+            text,
+        }
+    }
+}
+
+impl From<IpsecState> for TunnelIpsec {
+    fn from(
+        IpsecState {
+            mode,
+            is_missing,
+            text,
+        }: IpsecState,
+    ) -> Self {
+        Self {
+            mode,
+            is_missing,
+            text,
+        }
+    }
+}
+
+/// The packets that were dropped for one reason.
+#[derive(Clone, PartialEq, Message)]
+pub struct Drops {
+    /// The reason's name, which is stable across releases.
+    #[prost(string, tag = "1")]
+    pub reason: String,
+    #[prost(uint64, tag = "2")]
+    pub packets: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_seconds_ago: u64,
+}
+
+/// Another member's query, with its sender and its ID.
+pub type Asked = (NodeId, u64, Question);
+
+/// This node's queries that await replies, and the queue of other members' queries.
+#[derive(Debug)]
+pub struct Inquiries {
+    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
+    questions: mpsc::Sender<Asked>,
+    inbox: Mutex<Option<mpsc::Receiver<Asked>>>,
+}
+
+impl Default for Inquiries {
+    fn default() -> Self {
+        let (questions, inbox) = mpsc::channel(QUESTIONS_MAX);
+        Self {
+            open: Mutex::default(),
+            questions,
+            inbox: Mutex::new(Some(inbox)),
+        }
+    }
+}
+
+impl Question {
+    /// Encodes the query with the ID `number`.
+    pub fn encode_as(&self, number: u64) -> Vec<u8> {
+        [&[QUESTION], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+    }
+}
+
+impl Answer {
+    /// Encodes the reply to the query with the ID `number`.
+    pub fn encode_as(&self, number: u64) -> Vec<u8> {
+        [&[ANSWER], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+    }
+}
+
+impl Inquiries {
+    /// Registers the query `number`, and returns a channel that gets its replies until the receiver is
+    /// dropped.
+    pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
+        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
+        let mut open = lock(&self.open);
+        open.retain(|_, sender| !sender.is_closed());
+        open.insert(number, sender);
+        answers
+    }
+
+    /// Handles a message from another member. Returns `None` if it is neither a query nor a reply, and
+    /// `Some(false)` if the query queue is full.
+    pub fn take(&self, from: NodeId, message: &[u8]) -> Option<bool> {
+        let (kind, rest) = message.split_first()?;
+        let (number, body) = rest.split_first_chunk()?;
+        let number = u64::from_be_bytes(*number);
+        match *kind {
+            QUESTION => Some(
+                self.questions
+                    .try_send((from, number, Question::decode(body).ok()?))
+                    .is_ok(),
+            ),
+            ANSWER => {
+                if let Some(waiting) = lock(&self.open).get(&number) {
+                    // The operator may have stopped waiting.
+                    let _ = waiting.try_send((from, Answer::decode(body).ok()?));
+                }
+                Some(true)
+            }
+            _ => None,
+        }
+    }
+
+    /// Takes the receiver of other members' queries. Later calls return `None`.
+    pub fn inbox(&self) -> Option<mpsc::Receiver<Asked>> {
+        lock(&self.inbox).take()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_reaches_its_question_and_waiting_questions_are_limited() {
+        let (inquiries, node) = (Inquiries::default(), NodeId::new(2));
+        let mut answers = inquiries.expect(7);
+        for number in [8, 7] {
+            assert_eq!(
+                inquiries.take(node, &Answer::default().encode_as(number)),
+                Some(true)
+            );
+        }
+        assert!(answers.try_recv().is_ok() && answers.try_recv().is_err());
+        let question = Question::default().encode_as(1);
+        let taken = (0..100).filter(|_| inquiries.take(node, &question) == Some(true));
+        assert_eq!(taken.count(), QUESTIONS_MAX);
+        assert_eq!(inquiries.take(node, &[0xd9; 12]), None);
+    }
+}

@@ -1,0 +1,104 @@
+//! Warns when a member's heartbeats arrive over TCP but not over UDP. Every heartbeat is sent over both. If
+//! only the datagrams are missing, the network drops UDP, and the cluster relies on TCP, which stalls after a
+//! packet loss.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_management::api::{Condition, ConditionCode};
+
+const LOG_TARGET: &str = "holdfast::members::probe_ways";
+
+/// UDP is considered blocked when heartbeats have arrived only over TCP for this long.
+const MISSED: Duration = Duration::from_secs(3);
+
+/// When each member's heartbeats last arrived over UDP and over TCP, as time since boot.
+#[derive(Debug, Default)]
+pub struct ProbeWays(Mutex<BTreeMap<NodeId, Ways>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Ways {
+    /// The time of the last UDP heartbeat. It starts at the first TCP heartbeat.
+    datagram: Duration,
+    stream: Duration,
+    /// Whether the warning about missing UDP is active.
+    is_missed: bool,
+}
+
+impl ProbeWays {
+    /// Records a heartbeat that arrived over UDP.
+    pub fn by_datagram(&self, now: Duration, from: NodeId) {
+        let mut members = self.lock();
+        let Some(ways) = members.get_mut(&from) else {
+            return;
+        };
+        ways.datagram = now;
+        if std::mem::take(&mut ways.is_missed) {
+            tracing::info!(target: LOG_TARGET, node = from.get(), "receiving UDP from a member again");
+        }
+    }
+
+    /// Records a heartbeat that arrived over TCP.
+    pub fn by_stream(&self, now: Duration, from: NodeId) {
+        let mut members = self.lock();
+        let ways = members.entry(from).or_insert(Ways {
+            datagram: now,
+            stream: now,
+            is_missed: false,
+        });
+        // Restart the timeout if TCP heartbeats were missing too.
+        if now > ways.stream + MISSED {
+            ways.datagram = now;
+        }
+        ways.stream = now;
+        if !ways.is_missed && now > ways.datagram + MISSED {
+            ways.is_missed = true;
+            tracing::warn!(target: LOG_TARGET, "{}", text(from));
+        }
+    }
+
+    /// Returns a warning for each member whose UDP heartbeats are missing.
+    pub fn warnings(&self) -> Vec<Condition> {
+        let members = self.lock();
+        let missed = members.iter().filter(|(_, ways)| ways.is_missed);
+        missed
+            .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, text(*node)))
+            .collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Ways>> {
+        self.0.lock().expect("nothing panics with it locked")
+    }
+}
+
+fn text(node: NodeId) -> String {
+    format!(
+        "no UDP arrives from node {node}, only TCP, so a failure of either node may be detected late; allow \
+         UDP between the members on the [cluster] listen port"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn datagrams_are_missed_while_the_stream_goes_on() {
+        let (ways, node) = (ProbeWays::default(), NodeId::new(2));
+        let at = Duration::from_secs;
+        ways.by_datagram(at(1), node);
+        for second in 2..=5 {
+            ways.by_stream(at(second), node);
+            assert!(ways.warnings().is_empty(), "{second}");
+        }
+        ways.by_stream(at(6), node);
+        assert!(ways.warnings()[0].text.contains("node 2"));
+        ways.by_datagram(at(7), node);
+        assert!(ways.warnings().is_empty());
+        // An outage of both transports causes no warning.
+        ways.by_stream(at(60), node);
+        assert!(ways.warnings().is_empty());
+    }
+}

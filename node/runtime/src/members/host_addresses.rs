@@ -1,0 +1,111 @@
+//! The addresses of the other members' hosts and of their neighbouring routers. Subscribers cannot reach these
+//! addresses, whichever node forwards their packets.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use holdfast_cluster::NodeId;
+use ipnet::IpNet;
+
+/// The message's type octet. See [`super::handover`] for other types.
+const HOST: u8 = 0xd4;
+
+/// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
+/// receiver rejects one.
+pub const HOST_NETWORKS_MAX: usize = 1_024;
+
+/// The host networks that each member last reported.
+#[derive(Debug, Default)]
+pub struct Hosts(Mutex<BTreeMap<NodeId, Vec<IpNet>>>);
+
+impl Hosts {
+    /// Stores a member's report.
+    pub(crate) fn set(&self, node: NodeId, networks: Vec<IpNet>) {
+        self.lock().insert(node, networks);
+    }
+
+    /// Returns the networks that a member last reported, even if it is unreachable now.
+    pub fn of(&self, node: NodeId) -> Vec<IpNet> {
+        self.lock().get(&node).cloned().unwrap_or_default()
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Vec<IpNet>>> {
+        self.0.lock().expect("nothing panics with the map locked")
+    }
+}
+
+/// Encodes each network as prefix length, address length and address. Releases that do not support the
+/// message ignore it.
+pub fn encode(networks: &[IpNet]) -> Vec<u8> {
+    let mut octets = vec![HOST];
+    for net in networks.iter().take(HOST_NETWORKS_MAX) {
+        octets.push(net.prefix_len());
+        match net {
+            IpNet::V4(net) => {
+                octets.push(4);
+                octets.extend(net.network().octets());
+            }
+            IpNet::V6(net) => {
+                octets.push(16);
+                octets.extend(net.network().octets());
+            }
+        }
+    }
+    octets
+}
+
+/// Decodes a message. Returns `None` if it is malformed or of another type.
+pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
+    let mut rest = octets.strip_prefix(&[HOST])?;
+    let mut networks = Vec::new();
+    while let Some((&[length, size], more)) = rest.split_first_chunk() {
+        let (address, more) = more.split_at_checked(size.into())?;
+        let address = match size {
+            4 => <[u8; 4]>::try_from(address).ok()?.into(),
+            16 => <[u8; 16]>::try_from(address).ok()?.into(),
+            _ => return None,
+        };
+        networks.push(IpNet::new(address, length).ok()?);
+        rest = more;
+    }
+    (rest.is_empty() && networks.len() <= HOST_NETWORKS_MAX).then_some(networks)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::config_consistency::Agreement;
+    use crate::members::handover::Notice;
+    use crate::members::leader_commands::Message;
+    use crate::members::remote_session_commands::{RemoteOrder, StillThere};
+
+    #[test]
+    fn a_host_is_read_as_it_was_written_and_is_no_other_order() {
+        let networks = ["10.0.0.7/32", "172.16.0.0/12", "2001:db8::7/128"];
+        let networks = networks.map(|text| text.parse::<IpNet>().expect("a network"));
+        let octets = encode(&networks);
+        assert_eq!(decode(&octets), Some(networks.to_vec()));
+        assert_eq!(decode(&encode(&[])), Some(Vec::new()));
+        assert!(Agreement::decode(&octets).is_none() && Notice::decode(&octets).is_none());
+        assert!(Message::decode(&octets).is_none() && RemoteOrder::decode(&octets).is_none());
+        assert!(StillThere::decode(&octets).is_none());
+        assert_eq!(crate::members::relay_codec::disconnect_from(&octets), None);
+        for length in 0..octets.len() {
+            assert!(
+                decode(&octets[..length]).is_none_or(|some| some.len() < 3),
+                "{length}"
+            );
+        }
+        assert_eq!(
+            decode(&[HOST, 33, 4, 10, 0, 0, 7]),
+            None,
+            "longer than an address"
+        );
+        assert_eq!(decode(&[HOST, 8, 5, 10, 0, 0, 7, 1]), None);
+        let many = vec![networks[0]; HOST_NETWORKS_MAX + 1];
+        assert_eq!(
+            decode(&encode(&many)).map(|some| some.len()),
+            Some(HOST_NETWORKS_MAX)
+        );
+    }
+}

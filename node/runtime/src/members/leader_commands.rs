@@ -1,0 +1,264 @@
+//! Forwards operator commands that only the leader can execute, and returns the leader's replies. Members
+//! also use these messages to notify a node that it was removed from the cluster.
+//!
+//! Each message is a tag followed by JSON. Older releases support only shorter commands, and ignore unknown
+//! tags.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::NodeId;
+use holdfast_management::api::{ApiError, ClusterOrder};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
+
+/// Maximum queued commands from other nodes. Further commands are dropped and counted.
+const ORDERS_MAX: usize = 16;
+
+/// The timeout of a request from an older release, which does not send one.
+const PATIENCE_UNSAID: Duration = Duration::from_secs(26);
+
+/// Upper limit for the timeout in a request.
+const PATIENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How long a notice that this node is not a member is valid. The notice is repeated every second.
+const WORD: Duration = Duration::from_secs(5);
+
+const ASK: u8 = 2;
+const ANSWER: u8 = 3;
+const NO_MEMBER: u8 = 4;
+
+/// The result of a command that the leader executed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// The command has completed.
+    Done {
+        /// How many of the 256 groups are about to move.
+        groups_moved: u32,
+    },
+    /// The command removes the leader itself. It has handed over its groups and the leadership, so the
+    /// command must be repeated at the new leader.
+    HandedOver {
+        /// How many of the 256 groups were handed over.
+        groups_moved: u32,
+    },
+}
+
+/// The result that the requester receives.
+pub type Answer = Result<Outcome, ApiError>;
+
+/// A request to the leader, its reply, or a notice of removal.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Message {
+    /// A command for the leader to execute.
+    Ask(Asked),
+    /// The leader's reply.
+    Answered(Answered),
+    /// The receiver is not a member of the Raft group.
+    NoMember,
+}
+
+/// A command that is sent to the leader.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Asked {
+    /// Matches the reply to this request.
+    pub token: u64,
+    pub order: ClusterOrder,
+    /// The requester's remaining timeout in milliseconds. Older releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
+}
+
+/// A request that waits to be executed.
+#[derive(Debug)]
+pub struct Waiting {
+    /// The requesting node.
+    pub from: NodeId,
+    pub asked: Asked,
+    /// When the requester times out and reports that to its operator.
+    pub until: Instant,
+}
+
+/// The leader's reply to a request.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answered {
+    /// The token of the request.
+    pub token: u64,
+    pub answer: Answer,
+}
+
+impl Asked {
+    fn remaining(&self) -> Duration {
+        let said = self.remaining_ms.map(Duration::from_millis);
+        said.unwrap_or(PATIENCE_UNSAID).min(PATIENCE_MAX)
+    }
+}
+
+impl Message {
+    pub fn encode(&self) -> Vec<u8> {
+        let (tag, text) = match self {
+            Self::Ask(asked) => (ASK, serde_json::to_vec(asked)),
+            Self::Answered(answered) => (ANSWER, serde_json::to_vec(answered)),
+            Self::NoMember => (NO_MEMBER, Ok(Vec::new())),
+        };
+        let mut octets = vec![tag];
+        octets.extend(text.expect("numbers and texts can be written as JSON"));
+        octets
+    }
+
+    /// Decodes a message. Returns `None` if it is malformed or of another type.
+    pub fn decode(octets: &[u8]) -> Option<Self> {
+        let (tag, text) = octets.split_first()?;
+        match *tag {
+            ASK => serde_json::from_slice(text).ok().map(Self::Ask),
+            ANSWER => serde_json::from_slice(text).ok().map(Self::Answered),
+            NO_MEMBER if text.is_empty() => Some(Self::NoMember),
+            _ => None,
+        }
+    }
+}
+
+/// This node's requests that await the leader's reply, and the queue of other nodes' requests.
+#[derive(Debug)]
+pub struct LeaderOrders {
+    next: AtomicU64,
+    waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+    asked: mpsc::Sender<Waiting>,
+    inbox: Mutex<Option<mpsc::Receiver<Waiting>>>,
+    /// The sender and the time of the last notice that this node is not a member.
+    no_member: Mutex<Option<(NodeId, Instant)>>,
+}
+
+impl Default for LeaderOrders {
+    fn default() -> Self {
+        let (asked, inbox) = mpsc::channel(ORDERS_MAX);
+        Self {
+            next: AtomicU64::new(1),
+            waiting: Mutex::default(),
+            asked,
+            inbox: Mutex::new(Some(inbox)),
+            no_member: Mutex::default(),
+        }
+    }
+}
+
+impl LeaderOrders {
+    /// Handles a message from another node. Returns `false` if a request was dropped because the queue is
+    /// full.
+    pub fn take(&self, from: NodeId, message: Message) -> bool {
+        match message {
+            Message::Ask(asked) => {
+                let until = Instant::now() + asked.remaining();
+                return self.asked.try_send(Waiting { from, asked, until }).is_ok();
+            }
+            Message::Answered(Answered { token, answer }) => {
+                if let Some(waiter) = self.waiting().remove(&token) {
+                    // The requester may have timed out.
+                    let _ = waiter.send(answer);
+                }
+            }
+            Message::NoMember => {
+                *self.no_member.lock().expect("held for an assignment") = Some((from, Instant::now()));
+            }
+        }
+        true
+    }
+
+    /// Takes the receiver of other nodes' requests. Later calls return `None`.
+    pub fn inbox(&self) -> Option<mpsc::Receiver<Waiting>> {
+        self.inbox.lock().expect("held for a take").take()
+    }
+
+    /// Registers a request, and returns its token and the channel for its reply.
+    pub fn expect(&self) -> (u64, oneshot::Receiver<Answer>) {
+        let token = self.next.fetch_add(1, Relaxed);
+        let (waiter, answer) = oneshot::channel();
+        let mut waiting = self.waiting();
+        // Remove the requests that have timed out.
+        waiting.retain(|_, waiter| !waiter.is_closed());
+        waiting.insert(token, waiter);
+        (token, answer)
+    }
+
+    /// Returns the node that recently reported that this node is not a member.
+    pub fn no_member_says(&self) -> Option<NodeId> {
+        let said = *self.no_member.lock().expect("held for an assignment");
+        said.filter(|(_, at)| at.elapsed() < WORD).map(|(node, _)| node)
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<Answer>>> {
+        self.waiting.lock().expect("nothing panics with the map locked")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_management::api::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn messages_come_as_they_went_and_older_orders_are_none_of_them() {
+        let refused = ApiError::new(ErrorCode::NotFound, "node 9 is no member");
+        for message in [
+            Message::Ask(Asked {
+                token: 7,
+                order: ClusterOrder::Add { node: NodeId::new(4) },
+                remaining_ms: Some(900),
+            }),
+            Message::Answered(Answered {
+                token: 7,
+                answer: Ok(Outcome::Done { groups_moved: 3 }),
+            }),
+            Message::Answered(Answered {
+                token: 8,
+                answer: Err(refused),
+            }),
+            Message::NoMember,
+        ] {
+            let octets = message.encode();
+            assert!(octets.len() != 4 && octets[0] != 1, "taken for an older order");
+            assert_eq!(Message::decode(&octets), Some(message));
+        }
+        assert_eq!(Message::decode(&[2, 1, 0, 0]), None, "the end of a session");
+        assert_eq!(Message::decode(&[]), None);
+    }
+
+    #[test]
+    fn no_more_orders_wait_than_there_is_room_for() {
+        let desk = LeaderOrders::default();
+        let ask = |token| {
+            let order = ClusterOrder::Remove { node: NodeId::new(2) };
+            let asked = Asked {
+                token,
+                order,
+                remaining_ms: None,
+            };
+            desk.take(NodeId::new(3), Message::Ask(asked))
+        };
+        assert!((0..ORDERS_MAX as u64).all(ask));
+        assert!(!ask(99));
+    }
+
+    #[test]
+    fn an_order_waits_no_longer_than_its_asker() {
+        let remaining = |more: &str| {
+            let text = format!("{{\"token\":7,\"order\":{{\"add\":{{\"node\":4}}}}{more}}}");
+            let octets = [&[ASK], text.as_bytes()].concat();
+            match Message::decode(&octets) {
+                Some(Message::Ask(asked)) => asked.remaining(),
+                other => panic!("{text}: {other:?}"),
+            }
+        };
+        assert_eq!(remaining(""), PATIENCE_UNSAID, "of an older version");
+        assert_eq!(remaining(",\"remaining_ms\":900"), Duration::from_millis(900));
+        assert_eq!(
+            remaining(&format!(",\"remaining_ms\":{}", u64::MAX)),
+            PATIENCE_MAX
+        );
+    }
+}

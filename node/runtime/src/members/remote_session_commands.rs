@@ -1,0 +1,262 @@
+//! Commands for a session that another node owns: a CoA change, a disconnect, or an LCP echo check.
+//!
+//! The owner does not acknowledge a command. The sender sees in its own copy of the table whether the command
+//! is done, and repeats it until then, to the new owner if the group has moved. Commands are idempotent. Each
+//! is a tag followed by JSON, and a node ignores unknown tags.
+
+use std::sync::Mutex;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows::terminating;
+use holdfast_lns::session_change::Change;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+
+/// Maximum queued commands from other nodes. Further commands are dropped and counted, and their senders
+/// repeat them.
+const ORDERS_MAX: usize = 256;
+
+const TAG: u8 = 0xd2;
+
+/// A command to a session's owner to change, end or check the session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RemoteOrder {
+    tunnel: u16,
+    session: u16,
+    /// Identifies the session, because its tunnel and session IDs may have been reused.
+    pub acct_session_id: String,
+    /// The session's new rate limits, filters or timeouts.
+    #[serde(default, skip_serializing_if = "Change::is_empty")]
+    pub change: Change,
+    /// Whether to end the session.
+    #[serde(default)]
+    pub end: bool,
+    /// Whether to end the session unless its subscriber answers an LCP echo.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub probe: bool,
+}
+
+/// Reports that a subscriber has answered an echo check. Releases that do not support the message ignore it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StillThere(pub SessionIds);
+
+/// The message's type octet, which the tunnel ID and the session ID follow.
+const STILL_THERE: u8 = 0xd3;
+
+impl StillThere {
+    pub fn encode(self) -> Vec<u8> {
+        let (tunnel, session) = self.0;
+        let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
+        vec![STILL_THERE, a, b, c, d]
+    }
+
+    /// Decodes the message. Returns `None` for other messages.
+    pub fn decode(octets: &[u8]) -> Option<Self> {
+        let [STILL_THERE, a, b, c, d] = *octets else {
+            return None;
+        };
+        let tunnel = TunnelId::new(u16::from_be_bytes([a, b]))?;
+        Some(Self((tunnel, SessionId::new(u16::from_be_bytes([c, d]))?)))
+    }
+}
+
+impl RemoteOrder {
+    /// Creates a command that changes or ends the session with this row.
+    pub fn new((tunnel, session): SessionIds, row: &SessionRow, change: Change, end: bool) -> Self {
+        Self {
+            tunnel: tunnel.get(),
+            session: session.get(),
+            acct_session_id: row.acct_session_id.clone(),
+            change,
+            end,
+            probe: false,
+        }
+    }
+
+    /// Creates a command that checks the session's subscriber with an LCP echo.
+    pub fn probe(ids: SessionIds, row: &SessionRow) -> Self {
+        Self {
+            probe: true,
+            ..Self::new(ids, row, Change::default(), false)
+        }
+    }
+
+    /// Returns the session's IDs, or `None` if they are invalid.
+    pub fn ids(&self) -> Option<SessionIds> {
+        TunnelId::new(self.tunnel).zip(SessionId::new(self.session))
+    }
+
+    /// Derives the command's result from the session's current row. Returns `None` while the command is
+    /// pending.
+    pub fn outcome(&self, row: Option<&SessionRow>) -> Option<Outcome> {
+        let Some(row) = row else {
+            return Some(match self.end || self.probe {
+                true => Outcome::Done,
+                false => Outcome::Gone,
+            });
+        };
+        match self.end || self.probe {
+            // Once the row has a cause, any owner ends the session. Leaving the open state is not enough,
+            // because the link could be renegotiated.
+            true => terminating::cause(row).is_some().then_some(Outcome::Done),
+            // A new timeout can end the session at once.
+            false if (row.is_open() || terminating::cause(row).is_some()) && self.change.is_in(row) => {
+                Some(Outcome::Done)
+            }
+            false => self.change.is_outdated(row).then_some(Outcome::Outdated),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut octets = vec![TAG];
+        octets.extend(serde_json::to_vec(self).expect("numbers and texts can be written as JSON"));
+        octets
+    }
+
+    /// Decodes a command. Returns `None` for other messages, and for commands with unknown fields from a
+    /// newer release.
+    pub fn decode(octets: &[u8]) -> Option<Self> {
+        let (tag, text) = octets.split_first()?;
+        serde_json::from_slice(text).ok().filter(|_| *tag == TAG)
+    }
+}
+
+/// The result of a [`RemoteOrder`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The session table shows the command's effect.
+    Done,
+    /// The session has ended meanwhile.
+    Gone,
+    /// So many newer commands have been applied that the row no longer shows whether this one was.
+    Outdated,
+}
+
+/// The queue of commands from other nodes.
+#[derive(Debug)]
+pub struct RemoteOrders {
+    sender: mpsc::Sender<RemoteOrder>,
+    inbox: Mutex<Option<mpsc::Receiver<RemoteOrder>>>,
+}
+
+impl Default for RemoteOrders {
+    fn default() -> Self {
+        let (sender, inbox) = mpsc::channel(ORDERS_MAX);
+        Self {
+            sender,
+            inbox: Mutex::new(Some(inbox)),
+        }
+    }
+}
+
+impl RemoteOrders {
+    /// Queues a command. Returns `false` if it was dropped because the queue is full.
+    pub fn take(&self, act: RemoteOrder) -> bool {
+        self.sender.try_send(act).is_ok()
+    }
+
+    /// Takes the queue's receiver. Later calls return `None`.
+    pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteOrder>> {
+        self.inbox.lock().expect("held for a take").take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::{NcpRow, PppRow};
+    use holdfast_ppp::Cause;
+
+    use super::*;
+
+    fn ids() -> SessionIds {
+        let tunnel = TunnelId::new(0x0102).expect("not zero");
+        (tunnel, SessionId::new(5).expect("not zero"))
+    }
+
+    fn open(session_timeout: u32) -> SessionRow {
+        let ncp = NcpRow {
+            open: true,
+            ..NcpRow::default()
+        };
+        let ppp = PppRow {
+            ncps: vec![ncp],
+            session_timeout,
+            ..PppRow::default()
+        };
+        SessionRow {
+            acct_session_id: "0001-0002".to_owned(),
+            ppp: Some(ppp),
+            ..SessionRow::default()
+        }
+    }
+
+    fn change(session_timeout_s: u32) -> Change {
+        Change {
+            session_timeout_s: Some(session_timeout_s),
+            ..Change::default()
+        }
+    }
+
+    #[test]
+    fn an_act_comes_as_it_went_and_is_no_other_order() {
+        for act in [
+            RemoteOrder::new(ids(), &open(0), change(60), false),
+            RemoteOrder::new(ids(), &open(0), Change::default(), true),
+            RemoteOrder::probe(ids(), &open(0)),
+        ] {
+            let octets = act.encode();
+            assert!(octets.len() > 4);
+            assert_eq!(crate::members::leader_commands::Message::decode(&octets), None);
+            assert_eq!(crate::members::handover::Notice::decode(&octets), None);
+            assert_eq!(RemoteOrder::decode(&octets), Some(act));
+        }
+        let there = StillThere(ids()).encode();
+        assert_eq!(StillThere::decode(&there), Some(StillThere(ids())));
+        assert_eq!(RemoteOrder::decode(&there), None);
+        assert_eq!(crate::members::leader_commands::Message::decode(&there), None);
+        assert_eq!(crate::members::handover::Notice::decode(&there), None);
+        assert_eq!(RemoteOrder::decode(&[]), None);
+        assert_eq!(RemoteOrder::decode(&[1, 2, 0, 0]), None, "the end of a session");
+        // A command from a newer release must not be executed partially.
+        let newer =
+            b"\xd2{\"tunnel\":258,\"session\":5,\"acct_session_id\":\"a\",\"end\":true,\"quietly\":true}";
+        assert_eq!(RemoteOrder::decode(newer), None);
+    }
+
+    #[test]
+    fn a_change_is_done_when_the_open_row_has_it() {
+        let act = RemoteOrder::new(ids(), &open(0), change(60), false);
+        assert_eq!(act.outcome(Some(&open(0))), None);
+        assert_eq!(act.outcome(Some(&open(60))), Some(Outcome::Done));
+        assert_eq!(act.outcome(None), Some(Outcome::Gone));
+        let mut closed = open(60);
+        closed.ppp.as_mut().expect("set").ncps.clear();
+        assert_eq!(
+            act.outcome(Some(&closed)),
+            None,
+            "PPP begins anew, and may grant otherwise"
+        );
+    }
+
+    #[test]
+    fn an_end_is_done_when_the_row_says_that_the_session_ends_or_is_gone() {
+        let act = RemoteOrder::new(ids(), &open(0), Change::default(), true);
+        assert_eq!(act.outcome(Some(&open(0))), None);
+        assert_eq!(act.outcome(None), Some(Outcome::Done));
+        let mut left = open(0);
+        terminating::leave_open(&mut left, None);
+        assert_eq!(act.outcome(Some(&left)), None, "PPP begins anew");
+        terminating::leave_open(&mut left, Some(Cause::Administrative));
+        assert_eq!(act.outcome(Some(&left)), Some(Outcome::Done));
+    }
+
+    #[test]
+    fn no_more_wait_than_there_is_room_for() {
+        let acts = RemoteOrders::default();
+        let act = RemoteOrder::new(ids(), &open(0), Change::default(), true);
+        assert!((0..ORDERS_MAX).all(|_| acts.take(act.clone())));
+        assert!(!acts.take(act));
+    }
+}

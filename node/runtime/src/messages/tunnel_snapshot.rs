@@ -1,0 +1,54 @@
+//! The rows from which a tunnel and its sessions are restored.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::{SessionRow, TunnelRow};
+use holdfast_cluster::{Life, Table};
+use holdfast_lns::tunnel::ExtensionLists;
+use holdfast_protocol::{SessionId, TunnelId};
+
+/// A copy of the table's state for one tunnel and its sessions.
+#[derive(Clone, Debug)]
+pub struct Image {
+    /// The tunnel's row.
+    pub row: Arc<TunnelRow>,
+    /// The rows of its sessions, sorted by ID.
+    pub sessions: Vec<Arc<SessionRow>>,
+    /// The extension lists of these rows.
+    pub extensions: ExtensionLists,
+    /// The generation (a fencing token) under which the table now accepts changes.
+    pub life: Life,
+    /// Session IDs in hold-down, each with the table time of its release.
+    pub resting: Vec<(SessionId, u64)>,
+    /// Sessions that a newer session has replaced, and that must still be cleared.
+    pub replaced: Vec<SessionId>,
+}
+
+impl Image {
+    /// Copies a tunnel's state from the table. Returns `None` if the table does not have the tunnel.
+    pub fn of(table: &Table, tunnel: TunnelId) -> Option<Self> {
+        let found = table.tunnel(tunnel)?;
+        // Prefetch the reference counts: these cache misses overlap, whereas those of the clones below would
+        // not.
+        found
+            .sessions()
+            .for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
+        let lists = found.extended_sessions().map(|(id, _, list)| (Some(id), list));
+        let lists = lists
+            .chain([(None, found.extensions())])
+            .filter(|(_, list)| !list.is_empty());
+        Some(Self {
+            extensions: lists.map(|(id, list)| (id, list.clone())).collect(),
+            row: found.row().clone(),
+            sessions: found.sessions().map(|(_, row)| row.clone()).collect(),
+            life: table.current_life(found.row()),
+            resting: found.resting_sessions().collect(),
+            replaced: found.replaced_sessions().collect(),
+        })
+    }
+}
+
+/// The row from which a single session is restored.
+pub fn session_row(table: &Table, tunnel: TunnelId, session: SessionId) -> Option<Arc<SessionRow>> {
+    table.session(tunnel, session).cloned()
+}

@@ -1,0 +1,5 @@
+//! Tests of the cluster transport over real loopback sockets, with members and with peers that must be rejected.
+
+mod fixture;
+mod members;
+mod rejected_peers;

@@ -1,0 +1,291 @@
+//! The test fixture: members on separate loopback addresses, and an impostor that can present any certificate.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use holdfast_cluster::NodeId;
+use holdfast_config::{ClusterConfig, MemberAddress, MemberConfig};
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use rand::RngExt;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tempfile::TempDir;
+use time::OffsetDateTime;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::super::certificate_authority::{Authority, Issued, Validity};
+use super::super::revocation::Revoked;
+use super::super::tls::{Credentials, Expected, Trust};
+use super::super::{Frame, Hello, Identity, Past, PeerEvents, Peers, PeersConfig, PeersHandle};
+
+pub const CLUSTER: &str = "c-1";
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A recorded call of [`PeerEvents`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    Frame(u64, Frame),
+    Datagram(u64, Vec<u8>),
+    /// The node ID and the boot ID.
+    Up(u64, u64),
+    Down(u64, bool),
+    Superseded(u64),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Heard(Arc<Mutex<Vec<Event>>>);
+
+impl PeerEvents for Heard {
+    fn on_frame(&self, from: NodeId, frame: Frame) {
+        self.push(Event::Frame(from.get(), frame));
+    }
+
+    fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
+        self.push(Event::Datagram(from.get(), octets));
+    }
+
+    fn on_up(&self, node: NodeId, hello: Hello) {
+        assert_eq!((hello.node, hello.cluster_id.as_str()), (node, CLUSTER));
+        self.push(Event::Up(node.get(), hello.boot));
+    }
+
+    fn on_superseded(&self, node: NodeId) {
+        self.push(Event::Superseded(node.get()));
+    }
+
+    fn on_down(&self, node: NodeId, refused: bool) {
+        self.push(Event::Down(node.get(), refused));
+    }
+}
+
+impl Heard {
+    fn push(&self, event: Event) {
+        self.0.lock().expect("no test panics in it").push(event);
+    }
+
+    pub fn events(&self) -> Vec<Event> {
+        self.0.lock().expect("no test panics in it").clone()
+    }
+
+    pub fn clear(&self) {
+        self.0.lock().expect("no test panics in it").clear();
+    }
+
+    pub fn has(&self, event: &Event) -> bool {
+        self.events().contains(event)
+    }
+}
+
+pub struct Running {
+    pub handle: PeersHandle,
+    pub heard: Heard,
+    pub metrics: Arc<Metrics>,
+}
+
+impl Running {
+    /// Returns the members to which this member can send.
+    pub fn connected(&self) -> Vec<u64> {
+        self.handle.connected().into_iter().map(NodeId::get).collect()
+    }
+
+    pub fn count(&self, counter: Counter) -> u64 {
+        self.metrics.get(counter)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.handle.stop();
+    }
+}
+
+pub struct World {
+    folder: TempDir,
+    pub authority: Authority,
+    pub members: Vec<MemberConfig>,
+}
+
+#[track_caller]
+pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !done() {
+        assert!(began.elapsed() < PATIENCE, "waited in vain: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+pub fn valid() -> Validity {
+    Validity::starting_at(OffsetDateTime::now_utc())
+}
+
+pub fn expired() -> Validity {
+    Validity::starting_at(OffsetDateTime::now_utc() - time::Duration::days(4000))
+}
+
+impl World {
+    /// Members 1 to `count`, none running yet.
+    pub fn new(count: u8) -> Self {
+        let mut random = rand::rng();
+        let net: [u8; 2] = [random.random_range(1..255), random.random_range(1..255)];
+        let member = |id: u8| MemberConfig {
+            id: NodeId::new(id.into()),
+            address: SocketAddr::from((Ipv4Addr::new(127, net[0], net[1], id), 1710)).into(),
+            witness: false,
+        };
+        Self {
+            folder: tempfile::tempdir().expect("a temporary folder"),
+            authority: Authority::new(CLUSTER, valid()).expect("a CA"),
+            members: (1..=count).map(member).collect(),
+        }
+    }
+
+    pub fn address(&self, node: u64) -> SocketAddr {
+        let member = self.members.iter().find(|member| member.id == NodeId::new(node));
+        match member.expect("a member").address {
+            MemberAddress::At(address) => address,
+            MemberAddress::Named { .. } => panic!("node {node} has a name"),
+        }
+    }
+
+    /// Writes new credentials for a node, and returns its `[cluster]` section.
+    pub fn cluster(&self, node: u64) -> ClusterConfig {
+        let issued = self
+            .authority
+            .issue(NodeId::new(node), valid())
+            .expect("a certificate");
+        self.cluster_with(node, &self.authority.issued(), &issued)
+    }
+
+    pub fn cluster_with(&self, node: u64, ca: &Issued, issued: &Issued) -> ClusterConfig {
+        let path = |name: &str| self.folder.path().join(format!("{node}-{name}"));
+        let config = ClusterConfig {
+            id: CLUSTER.to_owned(),
+            listen: self.address(node),
+            ca: path("ca.pem"),
+            certificate: path("node.pem"),
+            key: path("node.key"),
+            automatic: false,
+            join: false,
+            isolation_limit: std::time::Duration::from_secs(600),
+            ride_through: true,
+            failure_timeout: holdfast_cluster::Timers::TIMEOUT_MIN,
+        };
+        fs::write(&config.ca, &ca.certificate).expect("written");
+        fs::write(&config.certificate, &issued.certificate).expect("written");
+        fs::write(&config.key, issued.key.as_bytes()).expect("written");
+        config
+    }
+
+    /// Starts a member with the boot ID `boot`.
+    pub fn start(&self, node: u64, boot: u64) -> Running {
+        let metrics = Arc::new(Metrics::default());
+        let config = PeersConfig {
+            node: NodeId::new(node),
+            cluster: self.cluster(node),
+            members: self.members.clone(),
+            hello: hello(node, boot),
+            metrics: metrics.clone(),
+            revoked: self.folder.path().join(format!("{node}-revoked")),
+        };
+        let heard = Heard::default();
+        let handle = Peers::start(config, heard.clone()).expect("started");
+        Running {
+            handle,
+            heard,
+            metrics,
+        }
+    }
+
+    /// Starts all members with boot ID 1, and waits until they are fully connected.
+    pub fn start_all(&self) -> Vec<Running> {
+        let running: Vec<_> = self
+            .members
+            .iter()
+            .map(|member| self.start(member.id.get(), 1))
+            .collect();
+        wait("all connected", || {
+            running.iter().all(|node| {
+                let status = node.handle.status();
+                node.connected().len() + 1 == self.members.len() && status.iter().all(|peer| peer.heard)
+            })
+        });
+        running
+    }
+
+    /// Returns credentials that trust this cluster's CA and present `issued`.
+    pub fn showing(&self, issued: &Issued) -> Credentials {
+        let ca = CertificateDer::from_pem_slice(self.authority.issued().certificate.as_bytes()).expect("PEM");
+        let anchor = webpki::anchor_from_trusted_cert(&ca).expect("a CA").to_owned();
+        Credentials {
+            trust: Arc::new(Trust::new(vec![anchor])),
+            chain: vec![CertificateDer::from_pem_slice(issued.certificate.as_bytes()).expect("PEM")],
+            key: PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("PEM"),
+        }
+    }
+
+    fn none_revoked(&self) -> Arc<Revoked> {
+        Arc::new(Revoked::open(self.folder.path().join("none")).expect("there is no such file"))
+    }
+
+    /// Connects to member 1 from the address of member `from`, and presents `issued`.
+    pub async fn dial(&self, from: u64, issued: &Issued) -> io::Result<TlsStream<TcpStream>> {
+        let expected = Expected {
+            own: identity(99),
+            members: NodeId::each([1]),
+            dialled: Some(NodeId::new(1)),
+            revoked: self.none_revoked(),
+        };
+        let config = self.showing(issued).dialler(expected).expect("a configuration");
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((self.address(from).ip(), 0).into())?;
+        let tcp = socket.connect(self.address(1)).await?;
+        let name = ServerName::IpAddress(self.address(1).ip().into());
+        TlsConnector::from(config).connect(name, tcp).await
+    }
+
+    /// Returns a TLS acceptor with which a test plays a member.
+    pub fn acceptor(&self, issued: &Issued) -> TlsAcceptor {
+        let expected = Expected {
+            own: identity(99),
+            members: self.members.iter().map(|member| member.id).collect(),
+            dialled: None,
+            revoked: self.none_revoked(),
+        };
+        self.showing(issued)
+            .acceptor(expected)
+            .expect("a configuration")
+            .into()
+    }
+}
+
+pub fn identity(node: u64) -> Identity {
+    Identity {
+        cluster_id: CLUSTER.to_owned(),
+        node: NodeId::new(node),
+    }
+}
+
+pub fn hello(node: u64, boot: u64) -> Hello {
+    Hello {
+        cluster_id: CLUSTER.to_owned(),
+        node: NodeId::new(node),
+        program: "test".to_owned(),
+        oldest_version: 1,
+        newest_version: 1,
+        configuration: vec![1, 2, 3],
+        boot,
+        lineage: holdfast_cluster::replica::Lineage::default(),
+        past: Past::default(),
+    }
+}
+
+pub fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime")
+}

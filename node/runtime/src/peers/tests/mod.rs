@@ -1,5 +1,0 @@
-//! Tests of the cluster transport over real loopback sockets, with members and with peers that must be rejected.
-
-mod members;
-mod strangers;
-mod world;

@@ -1,0 +1,380 @@
+//! Tests that non-members and misbehaving members are rejected and counted, without disturbing the other members.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_telemetry::metrics::Counter;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::fixture::{CLUSTER, Event, Running, World, expired, hello, runtime, valid, wait};
+use crate::peers::certificate_authority::{Authority, Issued};
+use crate::peers::datagram::{Key, Sealer};
+use crate::peers::frame::encode_hello;
+use crate::peers::limits::{HANDSHAKES_MAX, RAFT_FRAME_OCTETS_MAX};
+use crate::peers::revocation::Revocation;
+use crate::peers::stream::{read, read_hello, write_hello};
+use crate::peers::tls::Identity;
+use crate::peers::{Frame, credentials};
+
+/// Starts and connects members 1 and 2. Member 3 never runs, and the tests connect from its address.
+#[track_caller]
+fn first_two(world: &World) -> [Running; 2] {
+    let nodes = [world.start(1, 1), world.start(2, 1)];
+    wait("connected", || {
+        nodes[0].connected() == [2] && nodes[1].connected() == [1]
+    });
+    nodes
+}
+
+/// Asserts that members 1 and 2 still exchange frames and were never disconnected.
+#[track_caller]
+fn undisturbed(nodes: &[Running], mark: u8) {
+    for (here, to) in [(0, 2), (1, 1)] {
+        assert!(nodes[here].handle.send(NodeId::new(to), Frame::Order(vec![mark])));
+    }
+    for (there, from) in [(1, 1), (0, 2)] {
+        wait("the other member", || {
+            nodes[there]
+                .heard
+                .has(&Event::Frame(from, Frame::Order(vec![mark])))
+        });
+    }
+    assert!(nodes.iter().all(|node| {
+        !node
+            .heard
+            .events()
+            .iter()
+            .any(|e| matches!(e, Event::Down(1 | 2, false)))
+    }));
+}
+
+/// Connects with the certificate and a Hello from `node`. Asserts that the connection is rejected and counted
+/// in `counter`.
+#[track_caller]
+fn refused(world: &World, first: &Running, node: u64, issued: &Issued, counter: Counter) {
+    let before = first.count(counter);
+    let answered = runtime().block_on(async {
+        let Ok(mut tls) = world.dial(3, issued).await else {
+            return false;
+        };
+        // The other end may have closed already.
+        drop(write_hello(&mut tls, &hello(node, 1)).await);
+        let mut octet = [0];
+        matches!(tls.read(&mut octet).await, Ok(1..))
+    });
+    assert!(!answered, "a stranger was greeted");
+    wait("counted", || first.count(counter) == before + 1);
+}
+
+#[test]
+fn certificates_that_are_not_enough() {
+    let world = World::new(3);
+    let nodes = first_two(&world);
+    let first = &nodes[0];
+    let issue = |authority: &Authority, node| authority.issue(node, valid()).expect("a certificate");
+    // The right identity, signed by another CA.
+    let impostor = Authority::new(CLUSTER, valid()).expect("a CA");
+    refused(
+        &world,
+        first,
+        3,
+        &issue(&impostor, NodeId::new(3)),
+        Counter::PeersRefusedCertificate,
+    );
+    let old = world
+        .authority
+        .issue(NodeId::new(3), expired())
+        .expect("a certificate");
+    refused(&world, first, 3, &old, Counter::PeersRefusedCertificate);
+    // An unknown node, the acceptor's own ID, and a Hello that does not match the certificate.
+    refused(
+        &world,
+        first,
+        9,
+        &issue(&world.authority, NodeId::new(9)),
+        Counter::PeersRefusedNode,
+    );
+    refused(
+        &world,
+        first,
+        1,
+        &issue(&world.authority, NodeId::new(1)),
+        Counter::PeersRefusedNode,
+    );
+    refused(
+        &world,
+        first,
+        2,
+        &issue(&world.authority, NodeId::new(3)),
+        Counter::PeersRefusedProtocol,
+    );
+    undisturbed(&nodes, 1);
+    assert_eq!(first.count(Counter::PeersAccepted), 1);
+}
+
+#[test]
+fn one_ca_for_two_clusters() {
+    let world = World::new(3);
+    let nodes = first_two(&world);
+    let elsewhere = Identity {
+        cluster_id: "c-2".to_owned(),
+        node: NodeId::new(3),
+    };
+    let issued = world
+        .authority
+        .issue_to(&elsewhere, valid())
+        .expect("a certificate");
+    refused(&world, &nodes[0], 3, &issued, Counter::PeersRefusedCluster);
+    undisturbed(&nodes, 1);
+}
+
+#[test]
+fn garbage_before_and_inside_tls() {
+    let world = World::new(3);
+    let nodes = first_two(&world);
+    let first = &nodes[0];
+    let refusals = || first.count(Counter::PeersRefusedProtocol);
+    let mut tcp = TcpStream::connect(world.address(1)).expect("connected");
+    tcp.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("written");
+    tcp.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
+    // The connection closes, with or without a TLS alert.
+    drop(tcp.read_to_end(&mut Vec::new()));
+    wait("counted", || refusals() == 1);
+    let issued = world
+        .authority
+        .issue(NodeId::new(3), valid())
+        .expect("a certificate");
+    let too_long = u32::try_from(RAFT_FRAME_OCTETS_MAX + 1)
+        .expect("fits")
+        .to_be_bytes();
+    let order_too_long = [&70_001_u32.to_be_bytes()[..], &[0x22]].concat();
+    let twice = encode_hello(&hello(3, 1)).expect("short");
+    let cases: [(&str, &[u8]); 4] = [
+        ("no message", &[0, 0, 0, 3, 0xff, 0xff, 0xff]),
+        ("a frame that is too long", &too_long),
+        ("an order that is too long", &order_too_long),
+        ("two Hellos", &twice),
+    ];
+    for (number, (what, octets)) in cases.into_iter().enumerate() {
+        runtime().block_on(async {
+            let mut tls = world.dial(3, &issued).await.expect("a handshake");
+            write_hello(&mut tls, &hello(3, 1)).await.expect("written");
+            let certified = Identity {
+                cluster_id: CLUSTER.to_owned(),
+                node: NodeId::new(1),
+            };
+            read_hello(&mut tls, &certified).await.expect("greeted");
+            tls.write_all(octets).await.expect("written");
+            tls.flush().await.expect("written");
+            let mut octet = [0];
+            assert!(!matches!(tls.read(&mut octet).await, Ok(1..)), "{what}");
+        });
+        wait(what, || refusals() == number as u64 + 2);
+    }
+    // A keepalive instead of the Hello.
+    runtime().block_on(async {
+        let mut tls = world.dial(3, &issued).await.expect("a handshake");
+        tls.write_all(&[0; 4]).await.expect("written");
+        tls.flush().await.expect("written");
+        let mut octet = [0];
+        assert!(!matches!(tls.read(&mut octet).await, Ok(1..)));
+    });
+    wait("counted", || refusals() == 6);
+    undisturbed(&nodes, 2);
+}
+
+#[test]
+fn idle_strangers_do_not_keep_members_out() {
+    let world = World::new(2);
+    let first = world.start(1, 1);
+    let idle: Vec<_> = (0..HANDSHAKES_MAX + 5)
+        .map(|_| TcpStream::connect(world.address(1)).expect("connected"))
+        .collect();
+    wait("counted", || first.count(Counter::PeersRefusedBusy) > 0);
+    let second = world.start(2, 1);
+    wait("connected", || {
+        second.connected() == [1] && first.connected() == [2]
+    });
+    drop(idle);
+}
+
+#[test]
+fn forged_replayed_and_late_datagrams() {
+    let world = World::new(3);
+    let nodes = [world.start(1, 1), world.start(2, 1)];
+    let first = &nodes[0];
+    wait("connected", || first.connected() == [2]);
+    let issued = world
+        .authority
+        .issue(NodeId::new(3), valid())
+        .expect("a certificate");
+    let socket = UdpSocket::bind(SocketAddr::new(world.address(3).ip(), 0)).expect("bound");
+    let send = |octets: &[u8]| socket.send_to(octets, world.address(1)).expect("sent");
+    let runtime = runtime();
+    let (tls, sealer) = runtime.block_on(async {
+        let mut tls = world.dial(3, &issued).await.expect("a handshake");
+        let sealer = Sealer::new(Key::export(tls.get_ref().1).expect("a key"));
+        write_hello(&mut tls, &hello(3, 1)).await.expect("written");
+        let certified = super::fixture::identity(1);
+        read_hello(&mut tls, &certified).await.expect("greeted");
+        (tls, sealer)
+    });
+    let good = sealer.seal(b"probe").expect("short");
+    let mut forged = sealer.seal(b"other").expect("short");
+    *forged.last_mut().expect("not empty") ^= 1;
+    send(b"");
+    send(&[0xff; 2000]);
+    send(&forged);
+    send(&good);
+    send(&good);
+    wait("heard", || {
+        first.heard.has(&Event::Datagram(3, b"probe".to_vec()))
+    });
+    wait("counted", || {
+        first.count(Counter::PeersDatagramsRefused) == 3 && first.count(Counter::PeersDatagramsReplayed) == 1
+    });
+    assert_eq!(first.count(Counter::PeersDatagramsReceived), 1);
+    // The key is removed when the connection closes.
+    let late = sealer.seal(b"late").expect("short");
+    runtime.block_on(async { drop(tls) });
+    wait("no longer heard", || !first.handle.status()[1].heard);
+    send(&late);
+    wait("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
+    // No datagram got a reply.
+    socket
+        .set_read_timeout(Some(Duration::from_millis(100)))
+        .expect("set");
+    assert!(socket.recv(&mut [0; 10]).is_err());
+    undisturbed(&nodes, 3);
+}
+
+#[test]
+fn mistakes_in_the_files_are_named() {
+    let world = World::new(2);
+    let (ca, other) = (
+        world.authority.issued(),
+        Authority::new(CLUSTER, valid()).expect("a CA"),
+    );
+    let issue = |node, validity| world.authority.issue(node, validity).expect("a certificate");
+    let good = issue(NodeId::new(1), valid());
+    let examine = |ca: &Issued, issued: &Issued| {
+        let findings = credentials::examine(&world.cluster_with(1, ca, issued), NodeId::new(1));
+        let texts = findings
+            .into_iter()
+            .map(|finding| format!("{}: {}", finding.key, finding.text));
+        texts.collect::<Vec<_>>().join("\n")
+    };
+    assert_eq!(examine(&ca, &good), "");
+    let foreign = Issued {
+        certificate: good.certificate.clone(),
+        key: issue(NodeId::new(1), valid()).key,
+    };
+    let empty = Issued {
+        certificate: "nothing".to_owned(),
+        key: String::new().into(),
+    };
+    for (ca, issued, key, text) in [
+        (
+            &ca,
+            &issue(NodeId::new(2), valid()),
+            "certificate",
+            "is for node 2, not for node 1",
+        ),
+        (&ca, &issue(NodeId::new(1), expired()), "certificate", "days ago"),
+        (
+            &other.issued(),
+            &good,
+            "certificate",
+            "not signed by this node's [cluster] ca",
+        ),
+        (&ca, &foreign, "key", "does not belong to the certificate"),
+        (&ca, &empty, "certificate", "contains no PEM certificate"),
+        (&ca, &empty, "key", "contains no PEM private key"),
+        (&empty, &good, "ca", "contains no PEM certificate"),
+    ] {
+        let found = examine(ca, issued);
+        assert!(
+            found
+                .lines()
+                .any(|line| line.starts_with(&format!("{key}: ")) && line.contains(text)),
+            "{found:?} lacks {text:?}"
+        );
+    }
+}
+
+#[test]
+fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
+    let world = World::new(3);
+    let nodes = world.start_all();
+    let stolen = nodes[2].handle.own_certificate();
+    let revocation = Revocation {
+        certificate: stolen,
+        node: NodeId::new(3),
+        since: 7,
+    };
+    nodes[0].handle.revoke(revocation).expect("written");
+    for node in &nodes[..2] {
+        wait("cut", || {
+            node.connected().len() == 1 && !node.handle.status()[1].heard
+        });
+    }
+    wait("all have heard of it", || {
+        nodes.iter().all(|node| node.handle.revoked() == [revocation])
+    });
+    assert!(
+        nodes[0].connected() == [2] && nodes[1].connected() == [1],
+        "the others go on"
+    );
+    // Write a new certificate to the same files.
+    assert_eq!(nodes[2].handle.renew(&world.cluster(3)), Ok(true));
+    wait("taken again", || {
+        nodes.iter().all(|node| node.connected().len() == 2)
+    });
+    // The revocation survives a restart.
+    drop(nodes);
+    let again = world.start(1, 2);
+    assert_eq!(again.handle.revoked(), [revocation]);
+}
+
+#[test]
+fn a_stolen_key_is_of_no_use_elsewhere() {
+    let world = World::new(3);
+    let nodes = first_two(&world);
+    let stolen = world
+        .authority
+        .issue(NodeId::new(3), valid())
+        .expect("a certificate");
+    // The compromised host of node 2 presents the certificate of node 3.
+    let refused_before = nodes[0].count(Counter::PeersRefusedNode);
+    runtime().block_on(async {
+        let mut stream = world.dial(2, &stolen).await.expect("the certificate is good");
+        write_hello(&mut stream, &hello(3, 9)).await.expect("sent");
+        let heard = read(&mut stream).await;
+        assert!(heard.is_err(), "{heard:?}");
+    });
+    wait("counted", || {
+        nodes[0].count(Counter::PeersRefusedNode) == refused_before + 1
+    });
+    let said = nodes[0].handle.status()[1].doubled.clone().unwrap_or_default();
+    assert!(said.contains("its key was stolen"), "{said}");
+    undisturbed(&nodes, 1);
+}
+
+#[test]
+fn a_new_ca_is_asked_of_the_streams_that_stand() {
+    let world = World::new(2);
+    let nodes = world.start_all();
+    let other = Authority::new(CLUSTER, valid()).expect("a CA");
+    let issued = other.issue(NodeId::new(1), valid()).expect("a certificate");
+    let cluster = world.cluster_with(1, &other.issued(), &issued);
+    assert_eq!(nodes[0].handle.renew(&cluster), Ok(true));
+    wait("cut", || {
+        nodes[0].connected().is_empty() && !nodes[0].handle.status()[0].heard
+    });
+    assert_eq!(nodes[0].handle.renew(&world.cluster(1)), Ok(true));
+    wait("together again", || {
+        nodes[0].connected() == [2] && nodes[1].connected() == [1]
+    });
+}

@@ -1,0 +1,437 @@
+//! The I/O of the RADIUS client: one thread with the sockets for all servers of a node.
+//!
+//! ```text
+//!   actors --requests (bounded)--> thread: Client (no I/O) --Send--> UDP sockets, TLS streams ....> servers
+//!      ^                             ^                                   |
+//!      '--- Answer ------------------'<-------- Arrival (bounded) -------'
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
+
+use holdfast_aaa::radius::client::reachability::{Reach, Service};
+use holdfast_aaa::radius::client::{
+    Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
+    Settings,
+};
+use holdfast_io::{Pulse, Pulses, clock};
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use holdfast_telemetry::throttled;
+use tokio::sync::mpsc;
+
+use self::connection::RadiusConnection;
+
+mod connection;
+mod server_name;
+pub mod tls;
+mod udp;
+
+const LOG_TARGET: &str = "holdfast::io::radius";
+
+/// Maximum requests queued for the thread. Further requests fail immediately with [`NoAnswer::Busy`].
+pub const QUEUE: usize = 8_192;
+/// Maximum replies queued for the thread. Further replies wait in the kernel's socket buffers.
+const ARRIVALS: usize = 1_024;
+
+/// The outcome of a RADIUS request.
+#[derive(Debug)]
+pub enum Answer {
+    /// A reply that was verified.
+    Reply {
+        /// The group of the server that replied.
+        group: String,
+        /// The server that replied.
+        server: String,
+        /// The reply packet.
+        octets: Vec<u8>,
+    },
+    /// The request got no valid reply.
+    None(NoAnswer),
+}
+
+/// Why a RADIUS request got no valid reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoAnswer {
+    /// No server has answered.
+    #[error("no RADIUS server answered")]
+    Silence,
+    /// Answers came, but none passed verification.
+    #[error("{0}")]
+    Discarded(Discarded),
+    /// The request queue is full.
+    #[error("too many RADIUS requests are pending")]
+    Busy,
+    /// A newer request with the same token has replaced this one, and gets the reply.
+    #[error("superseded by a newer request")]
+    Superseded,
+    /// The client could not send the request.
+    #[error(transparent)]
+    NotAsked(#[from] AskError),
+}
+
+/// How often the thread reports progress, and how long without a report makes it hung.
+const BEAT: Duration = Duration::from_millis(50);
+const PULSE_LIMIT: Duration = Duration::from_secs(2);
+
+/// Receives the outcome of a request. It runs on the client's thread and must not block.
+pub type Taker = Box<dyn FnOnce(Answer) + Send>;
+
+/// Handle for sending requests through the RADIUS client's thread.
+pub struct Radius {
+    orders: mpsc::Sender<ToThread>,
+    /// Settings that have not been applied yet. Newer settings replace older ones.
+    settings: Arc<Mutex<Option<Settings>>>,
+    client: Arc<Mutex<Client>>,
+    metrics: Arc<Metrics>,
+}
+
+impl fmt::Debug for Radius {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Radius")
+    }
+}
+
+enum ToThread {
+    Ask(Box<Ask>, Taker),
+    Configure,
+    Check(BTreeSet<Service>),
+    Watch(Pulse),
+}
+
+/// An event from a UDP socket or TLS connection.
+enum Arrival {
+    Reply {
+        endpoint: EndpointId,
+        socket: u16,
+        octets: Vec<u8>,
+    },
+    /// A TLS connection has closed or could not be established.
+    Ended {
+        endpoint: EndpointId,
+        socket: u16,
+        /// Distinguishes successive connections for the same endpoint and socket number.
+        connection: u64,
+        why: String,
+    },
+}
+
+impl Radius {
+    /// Starts the thread, which runs until the handle is dropped.
+    pub fn start(settings: Settings, metrics: Arc<Metrics>) -> io::Result<Self> {
+        let (orders, queue) = mpsc::channel(QUEUE);
+        let client = Arc::new(Mutex::new(Client::default()));
+        let settings = Arc::new(Mutex::new(Some(settings)));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let worker = Worker::new(client.clone(), settings.clone(), metrics.clone());
+        std::thread::Builder::new()
+            .name("radius".into())
+            .spawn(move || runtime.block_on(worker.run(queue)))?;
+        for (limit, bound) in [
+            (Limit::RadiusQueue, QUEUE),
+            (Limit::RadiusRequests, EXCHANGES_MAX),
+            (Limit::RadiusIdentifiers, usize::from(SOCKETS_MAX) * 256),
+        ] {
+            metrics.set_limit(limit, bound as u64);
+        }
+        Ok(Self {
+            orders,
+            settings,
+            client,
+            metrics,
+        })
+    }
+
+    /// Sends a request. `taker` is called once with the outcome, unless the caller abandons the request.
+    pub fn ask(&self, ask: Ask, taker: Taker) {
+        let Err(refused) = self.orders.try_send(ToThread::Ask(Box::new(ask), taker)) else {
+            return;
+        };
+        self.metrics.hit(Limit::RadiusQueue);
+        if let ToThread::Ask(_, taker) = refused.into_inner() {
+            taker(Answer::None(NoAnswer::Busy));
+        }
+    }
+
+    /// Registers the thread with the health monitor, because no login succeeds without it.
+    pub fn sign_on(&self, pulses: &Pulses) {
+        let pulse = pulses.sign_on_control("radius", PULSE_LIMIT, clock::since_boot());
+        // If the queue is full, the handle is dropped, which unregisters the thread.
+        let _ = self.orders.try_send(ToThread::Watch(pulse));
+    }
+
+    /// Replaces the server settings.
+    pub fn configure(&self, settings: Settings) {
+        *lock(&self.settings) = Some(settings);
+        // If the queue is full, the thread applies the settings with its next command.
+        let _ = self.orders.try_send(ToThread::Configure);
+    }
+
+    /// Returns why the last reply to a pending request failed verification.
+    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+        lock(&self.client).discarded(token)
+    }
+
+    /// See [`Client::check`].
+    pub fn check(&self, wanted: BTreeSet<Service>) {
+        // If the queue is full, the check is skipped until the next call.
+        let _ = self.orders.try_send(ToThread::Check(wanted));
+    }
+
+    /// See [`Client::reach`].
+    pub fn reach(&self) -> BTreeMap<Service, Reach> {
+        let mut client = lock(&self.client);
+        // The thread applies new settings only with its next command.
+        if let Some(settings) = lock(&self.settings).take() {
+            client.configure(clock::since_boot(), settings);
+        }
+        client.reach(clock::since_boot())
+    }
+
+    /// Returns the health and counters of all servers.
+    pub fn servers(&self) -> Vec<ServerState> {
+        lock(&self.client).servers()
+    }
+}
+
+/// Locks `mutex` and ignores poisoning. The state stays valid even if a reader panicked.
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct Worker {
+    client: Arc<Mutex<Client>>,
+    settings: Arc<Mutex<Option<Settings>>>,
+    metrics: Arc<Metrics>,
+    takers: HashMap<u64, Taker>,
+    connections: BTreeMap<(EndpointId, u16), RadiusConnection>,
+    next_connection: u64,
+    arrivals: mpsc::Sender<Arrival>,
+    arrived: mpsc::Receiver<Arrival>,
+}
+
+impl Worker {
+    fn new(
+        client: Arc<Mutex<Client>>,
+        settings: Arc<Mutex<Option<Settings>>>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let (arrivals, arrived) = mpsc::channel(ARRIVALS);
+        Self {
+            client,
+            settings,
+            metrics,
+            takers: HashMap::new(),
+            connections: BTreeMap::new(),
+            next_connection: 0,
+            arrivals,
+            arrived,
+        }
+    }
+
+    async fn run(mut self, mut orders: mpsc::Receiver<ToThread>) {
+        let mut pulse = None;
+        let mut beats = tokio::time::interval(BEAT);
+        beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let deadline = lock(&self.client).poll_timeout();
+            tokio::select! {
+                _ = beats.tick() => pulse.iter().for_each(|pulse: &Pulse| pulse.beat(clock::since_boot())),
+                order = orders.recv() => match order {
+                    Some(ToThread::Watch(given)) => pulse = Some(given),
+                    Some(order) => self.on_order(order),
+                    None => return,
+                },
+                Some(arrival) = self.arrived.recv() => self.on_arrival(arrival),
+                () = until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
+            }
+            self.carry_out();
+        }
+    }
+
+    fn on_order(&mut self, order: ToThread) {
+        let now = clock::since_boot();
+        let mut client = lock(&self.client);
+        if let Some(settings) = lock(&self.settings).take() {
+            client.configure(now, settings);
+        }
+        if let ToThread::Check(wanted) = &order {
+            client.check(now, &mut random, wanted);
+        }
+        drop(client);
+        let ToThread::Ask(ask, taker) = order else { return };
+        let token = ask.token;
+        let asked = lock(&self.client).ask(now, &mut random, *ask);
+        match asked {
+            Ok(()) => {
+                if let Some(earlier) = self.takers.insert(token, taker) {
+                    earlier(Answer::None(NoAnswer::Superseded));
+                }
+            }
+            Err(error) => {
+                if error == AskError::TooMany {
+                    self.metrics.hit(Limit::RadiusRequests);
+                }
+                taker(Answer::None(error.into()));
+            }
+        }
+    }
+
+    fn on_arrival(&mut self, arrival: Arrival) {
+        let now = clock::since_boot();
+        match arrival {
+            Arrival::Reply {
+                endpoint,
+                socket,
+                octets,
+            } => lock(&self.client).handle_reply(now, endpoint, socket, &octets),
+            Arrival::Ended {
+                endpoint,
+                socket,
+                connection,
+                why,
+            } => {
+                if self
+                    .connections
+                    .get(&(endpoint, socket))
+                    .is_some_and(|known| known.number() == connection)
+                {
+                    self.connections.remove(&(endpoint, socket));
+                    let mut client = lock(&self.client);
+                    if let Some(settings) = client.endpoint(endpoint) {
+                        throttled!(
+                            warn,
+                            target: LOG_TARGET,
+                            server = %settings.address,
+                            "the TLS connection to a RADIUS server failed or was closed: {why}"
+                        );
+                    }
+                    client.handle_disconnected(now, endpoint, socket);
+                }
+            }
+        }
+    }
+
+    fn carry_out(&mut self) {
+        loop {
+            let Some(output) = lock(&self.client).poll_output() else {
+                break;
+            };
+            match output {
+                Output::Send {
+                    endpoint,
+                    socket,
+                    octets,
+                } => self.send(endpoint, socket, octets),
+                Output::Answered {
+                    token,
+                    group,
+                    server,
+                    reply: octets,
+                } => self.answer(
+                    token,
+                    Answer::Reply {
+                        group,
+                        server,
+                        octets,
+                    },
+                ),
+                Output::Unanswered { token, discarded } => {
+                    self.metrics.count(Counter::RadiusUnanswered);
+                    let why = discarded.map_or(NoAnswer::Silence, NoAnswer::Discarded);
+                    self.answer(token, Answer::None(why));
+                }
+                Output::Changed {
+                    group,
+                    server,
+                    purpose,
+                    from,
+                    to,
+                    discarded,
+                } => {
+                    let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());
+                    if to == Health::Alive {
+                        tracing::info!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: alive");
+                    } else {
+                        self.metrics.count(Counter::RadiusServerLost);
+                        let cause = discarded.map_or_else(String::new, |discarded| format!(": {discarded}"));
+                        tracing::warn!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: {to_name}{cause}");
+                    }
+                }
+                Output::Dropped { server, why } => {
+                    self.metrics.count(Counter::RadiusDropped);
+                    throttled!(warn, target: LOG_TARGET, server, "reply of a RADIUS server dropped: {why}");
+                }
+                Output::NoRoom => self.metrics.hit(Limit::RadiusIdentifiers),
+                Output::Unwanted { token } => drop(self.takers.remove(&token)),
+                Output::Redial { endpoint, socket } => {
+                    if let Some(settings) = lock(&self.client).endpoint(endpoint) {
+                        throttled!(
+                            warn,
+                            target: LOG_TARGET,
+                            server = %settings.address,
+                            "a RADIUS server is unresponsive on its TLS connection; reconnecting with the \
+                             next request"
+                        );
+                    }
+                    self.connections.remove(&(endpoint, socket));
+                }
+                Output::Close(endpoint) => self.connections.retain(|(of, _), _| *of != endpoint),
+            }
+        }
+        let under_way = lock(&self.client).under_way();
+        self.metrics.set_current(Limit::RadiusRequests, under_way as u64);
+    }
+
+    fn answer(&mut self, token: u64, answer: Answer) {
+        if let Some(taker) = self.takers.remove(&token) {
+            taker(answer);
+        }
+    }
+
+    /// Sends a packet, and opens the connection if necessary. A packet that cannot be sent now is dropped,
+    /// and retransmitted like one lost in the network.
+    fn send(&mut self, endpoint: EndpointId, socket: u16, octets: Arc<[u8]>) {
+        let place = (endpoint, socket);
+        if !self.connections.contains_key(&place) {
+            let Some(settings) = lock(&self.client).endpoint(endpoint).cloned() else {
+                return;
+            };
+            self.next_connection += 1;
+            match RadiusConnection::open(&settings, place, self.next_connection, self.arrivals.clone()) {
+                Ok(connection) => drop(self.connections.insert(place, connection)),
+                Err(error) => {
+                    throttled!(
+                        warn,
+                        target: LOG_TARGET,
+                        server = %settings.address,
+                        "cannot open a socket to a RADIUS server: {error}"
+                    );
+                    self.metrics.count(Counter::RadiusNotSent);
+                    return;
+                }
+            }
+        }
+        if !self.connections[&place].send(octets) {
+            self.metrics.count(Counter::RadiusNotSent);
+        }
+    }
+}
+
+/// Returns unpredictable bytes (RFC 2865 §3) from a cryptographic generator that the operating system seeds.
+fn random() -> [u8; 16] {
+    rand::random()
+}
+
+async fn until(deadline: Option<Duration>) {
+    match deadline {
+        Some(at) => tokio::time::sleep(at.saturating_sub(clock::since_boot())).await,
+        None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests;

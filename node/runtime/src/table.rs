@@ -1,0 +1,38 @@
+//! This node's replica of the session table, and everything that the node derives from it.
+//!
+//! ```text
+//!   proposals, queries --handle--> engine (Raft, log, apply) --results, rows--> the shards
+//!   other members --incoming--^     |
+//!                                   +--> forwarding: packet threads' tables, directory, pools, routes, filters
+//!                                   +--> published: values that any thread reads without a query
+//! ```
+//!
+//! `thread` drives the engine, and runs the failure detector (`failure_detector`, `isolation`). `route_sync`
+//! computes the routes. [`Common`] bundles the handles to all of this.
+
+pub mod accounting_schedule;
+pub mod echo_checks;
+pub mod ended_calls;
+pub mod engine;
+pub mod forwarding;
+pub mod indexes;
+pub mod line_quality_queue;
+pub mod online_log;
+pub mod ride_through;
+mod runtime_handles;
+pub mod site_status;
+pub mod stop_times;
+pub mod switching_loops;
+pub mod thread;
+
+pub use runtime_handles::Common;
+pub use thread::handle::{ReplyTo, TableHandle};
+
+/// Formats node IDs for a log line, such as `1, 2, 3`.
+fn listed(nodes: &[holdfast_cluster::NodeId]) -> String {
+    nodes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
+}

@@ -1,0 +1,171 @@
+//! Tracks when each session is due for an interim accounting update, and signals new pending accounting
+//! records.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use holdfast_aaa::accounting::interim::{Interims, Session};
+use holdfast_cluster::records::{AccountingKind, SessionRow};
+use holdfast_cluster::{Effect, Table, panics};
+use holdfast_protocol::SessionIds;
+use tokio::sync::Notify;
+
+use super::stop_times::StopTimes;
+
+/// The accounting state that the table thread derives from applied changes.
+#[derive(Debug, Default)]
+pub struct AccountingNotes {
+    interims: Mutex<Interims>,
+    /// The default interim interval in seconds, or 0 for none.
+    interval_s: AtomicU32,
+    closed_before: AtomicU64,
+    followed_before: AtomicU64,
+    /// The sequence number of the last Stop record of each recently ended session.
+    stops: Mutex<HashMap<SessionIds, u64>>,
+    /// The records that were dropped undelivered since the last [`Self::take_lost`].
+    lost: Mutex<Vec<u64>>,
+    news: Notify,
+    /// The actual end times of sessions that were cleared during an outage.
+    pub stop_times: Arc<StopTimes>,
+}
+
+/// The Stops among this many recent records are remembered. The map is pruned at twice this size.
+const STOPS: u64 = 32_768;
+
+impl AccountingNotes {
+    /// Updates the state after a change of the table.
+    pub(super) fn follow(&self, table: &Table, effect: &Effect) {
+        match effect {
+            Effect::SessionChanged {
+                tunnel,
+                session,
+                row,
+                after_open: true,
+                ..
+            } => put(&mut self.interims(), table.now_ms(), (*tunnel, *session), row),
+            Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
+            Effect::AccountingOwed { sequence } => {
+                self.note_stop(table, *sequence);
+                self.followed_before.store(sequence + 1, Relaxed);
+                self.news.notify_one();
+            }
+            Effect::AccountingLost { sequence } => self.lost().push(*sequence),
+            Effect::TableReplaced => self.rebuild(table),
+            Effect::SessionChanged { .. }
+            | Effect::SessionReplaced { .. }
+            | Effect::TunnelChanged { .. }
+            | Effect::TunnelRemoved { .. }
+            | Effect::GroupTaken { .. } => {}
+        }
+    }
+
+    fn note_stop(&self, table: &Table, sequence: u64) {
+        let owed = table.owed(sequence);
+        let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop) else {
+            return;
+        };
+        let Some(session) = owed.session.id() else { return };
+        let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        stops.insert((owed.tunnel, session), sequence);
+        if stops.len() as u64 > 2 * STOPS {
+            stops.retain(|_, number| *number + STOPS > sequence);
+        }
+    }
+
+    /// Returns the sequence number of a recently ended session's Stop record, which may already be confirmed.
+    pub fn stop_of(&self, session: SessionIds) -> Option<u64> {
+        let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        stops.get(&session).copied()
+    }
+
+    /// Sets the default interim interval, which takes effect at the next [`Self::rebuild`]. Returns whether
+    /// it has changed.
+    pub fn set_interval(&self, interval_s: u32) -> bool {
+        self.interval_s.swap(interval_s, Relaxed) != interval_s
+    }
+
+    /// Derives the schedule from the table.
+    pub fn rebuild(&self, table: &Table) {
+        self.followed_before.store(table.next_owed(), Relaxed);
+        let mut interims = self.interims();
+        let before = std::mem::take(&mut *interims);
+        interims.set_default(self.interval_s.load(Relaxed));
+        for (tunnel, found) in table.tunnels() {
+            panics::note_rebuild(Some(tunnel));
+            for (session, row) in found.sessions().filter(|(_, row)| row.is_open()) {
+                put(&mut interims, table.now_ms(), (tunnel, session), row);
+                interims.note_reported((tunnel, session), before.reported_ms((tunnel, session)));
+            }
+        }
+        panics::note_done();
+    }
+
+    /// Removes and returns up to `max` sessions, of any owner, that are due at this table time.
+    pub fn take_due(&self, now_ms: u64, max: usize) -> Vec<SessionIds> {
+        self.interims().take_due(now_ms, max)
+    }
+
+    /// Returns the sequence number below which this node has processed the effects of all records. The table
+    /// may already have later records, because the effects of a large entry take several rounds.
+    pub fn followed_before(&self) -> u64 {
+        self.followed_before.load(Relaxed)
+    }
+
+    /// See [`Interims::note_reported`].
+    pub fn note_reported(&self, session: SessionIds, elapsed_ms: u64) {
+        self.interims().note_reported(session, elapsed_ms);
+    }
+
+    /// See [`Interims::reported_ms`].
+    pub fn reported_ms(&self, session: SessionIds) -> u64 {
+        self.interims().reported_ms(session)
+    }
+
+    /// See [`Interims::retry`].
+    pub fn retry(&self, session: SessionIds, at_ms: u64) {
+        self.interims().retry(session, at_ms);
+    }
+
+    /// Returns the records that the table has dropped undelivered since the last call.
+    pub fn take_lost(&self) -> Vec<u64> {
+        std::mem::take(&mut *self.lost())
+    }
+
+    /// Waits until a new accounting record has become pending since the last call.
+    pub async fn news(&self) {
+        self.news.notified().await;
+    }
+
+    /// Returns a record sequence number. For sessions whose Stop is below it, this node's current traffic
+    /// counters are final.
+    pub fn closed_before(&self) -> u64 {
+        self.closed_before.load(Relaxed)
+    }
+
+    /// See [`Self::closed_before`].
+    pub fn set_closed_before(&self, sequence: u64) {
+        self.closed_before.store(sequence, Relaxed);
+    }
+
+    fn lost(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn interims(&self) -> MutexGuard<'_, Interims> {
+        // Poisoning is harmless: an interrupted change at worst leaves one session out of the schedule.
+        self.interims.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn put(interims: &mut Interims, now_ms: u64, ids: SessionIds, row: &SessionRow) {
+    let Some(ppp) = &row.ppp else { return };
+    let session = Session {
+        name: &row.acct_session_id,
+        opened_ms: ppp.opened_table_ms(),
+        interval_s: ppp.interim_interval,
+        families: ppp.open_protocols(),
+    };
+    interims.put(now_ms, ids, &session);
+}

@@ -1,0 +1,129 @@
+//! The queue of ended and refused calls for the call history. The table thread and the shards only enqueue these
+//! events.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+use holdfast_cluster::records::{Reason, SessionRow};
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use tokio::sync::{mpsc, oneshot};
+
+/// Maximum queued events: twice the number of subscriber lines of a large LAC.
+pub const WAITING_MAX: usize = 131_072;
+
+/// An event for the writer of the call history.
+#[derive(Debug)]
+pub enum Event {
+    /// A subscriber has come online. It takes this queue so that it stays in order with the ends of sessions.
+    Online(SessionIds, Arc<SessionRow>),
+    /// A session has left the table.
+    Over(Over),
+    /// A tunnel or a call was refused before it had a row.
+    TurnedAway(Box<TurnedAway>),
+    /// A call was refused. The row has the line attributes from its request.
+    CallRefused(Box<TurnedAway>, Box<SessionRow>),
+    /// The encoded record of a refusal on another member.
+    Told(Vec<u8>),
+    /// Delete all records of this user, as requested on this node or on another member.
+    Forget(Vec<u8>, Option<oneshot::Sender<Result<u64, String>>>),
+    /// A periodic tick to expire old records.
+    Look,
+    /// Stop the writer.
+    Stop,
+}
+
+/// A session that has been removed from the table.
+#[derive(Debug)]
+pub struct Over {
+    pub tunnel: TunnelId,
+    /// The LAC's address and Host Name.
+    pub lac: Option<(SocketAddr, Arc<[u8]>)>,
+    /// The session's last row.
+    pub row: Arc<SessionRow>,
+    /// Why the session ended, or `None` if the release that removed it records no reason.
+    pub reason: Option<Arc<Reason>>,
+    /// The table time of the removal.
+    pub table_ms: u64,
+    /// The table's elapsed time at the removal.
+    pub elapsed_ms: u64,
+    /// The Unix time of the removal.
+    pub unix_s: u64,
+}
+
+/// A tunnel or a call that was refused.
+#[derive(Debug)]
+pub struct TurnedAway {
+    pub lac: SocketAddr,
+    /// The Host Name that the LAC sent.
+    pub host_name: Vec<u8>,
+    /// The call's Calling Number. It is empty for a refused tunnel.
+    pub calling_number: Vec<u8>,
+    pub reason: Reason,
+}
+
+/// The queue of call history events. Events beyond [`WAITING_MAX`] are dropped and counted.
+#[derive(Debug)]
+pub struct CallsOver {
+    sender: mpsc::Sender<Event>,
+    receiver: Mutex<Option<mpsc::Receiver<Event>>>,
+    wants_logins: AtomicBool,
+    missed_logins: AtomicU64,
+}
+
+impl Default for CallsOver {
+    fn default() -> Self {
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        Self {
+            sender,
+            receiver: Mutex::new(Some(receiver)),
+            wants_logins: AtomicBool::new(false),
+            missed_logins: AtomicU64::new(0),
+        }
+    }
+}
+
+impl CallsOver {
+    /// Queues an event without blocking.
+    pub fn note(&self, metrics: &Metrics, event: Event) {
+        if self.sender.try_send(event).is_err() {
+            metrics.count(Counter::HistoryDropped);
+        }
+    }
+
+    /// Enables [`Self::note_online`].
+    pub fn want_logins(&self) {
+        self.wants_logins.store(true, Relaxed);
+    }
+
+    /// Queues a login without blocking. Half of the queue is reserved for the events that the history stores.
+    pub fn note_online(&self, metrics: &Metrics, ids: SessionIds, row: &Arc<SessionRow>) {
+        match () {
+            () if !self.wants_logins.load(Relaxed) => {}
+            () if self.sender.capacity() < WAITING_MAX / 2 => _ = self.missed_logins.fetch_add(1, Relaxed),
+            () => self.note(metrics, Event::Online(ids, row.clone())),
+        }
+    }
+
+    /// Returns how many logins were dropped since the last call.
+    pub fn take_missed_logins(&self) -> u64 {
+        self.missed_logins.swap(0, Relaxed)
+    }
+
+    /// Stops the writer. This blocks while the queue is full, so do not call it on a latency-sensitive
+    /// thread.
+    pub fn stop(&self) {
+        // This fails only if the writer has already exited.
+        let _ = self.sender.blocking_send(Event::Stop);
+    }
+
+    /// Takes the queue's receiver. Later calls return `None`.
+    pub fn take(&self) -> Option<mpsc::Receiver<Event>> {
+        self.receiver
+            .lock()
+            .expect("nothing panics with it locked")
+            .take()
+    }
+}

@@ -1,0 +1,80 @@
+//! The DNS servers of each session, for the packet threads. Sessions with the same DNS servers share one list.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows;
+
+/// Minimum number of lists at which unused lists are pruned.
+const FIRST_LOOK: usize = 64;
+
+/// Interns the sessions' lists of DNS servers.
+#[derive(Debug)]
+pub struct NameServers {
+    known: HashSet<Arc<Vec<IpAddr>>>,
+    /// The number of lists at which unused lists are pruned next.
+    next_look: usize,
+}
+
+impl Default for NameServers {
+    fn default() -> Self {
+        Self {
+            known: HashSet::new(),
+            next_look: FIRST_LOOK,
+        }
+    }
+}
+
+impl NameServers {
+    /// Returns the shared list of a session's DNS servers.
+    pub fn of(&mut self, row: &SessionRow) -> Arc<Vec<IpAddr>> {
+        let servers = rows::name_servers(row);
+        if let Some(known) = self.known.get(&servers) {
+            return known.clone();
+        }
+        if self.known.len() >= self.next_look {
+            self.known.retain(|list| Arc::strong_count(list) > 1);
+            self.next_look = FIRST_LOOK.max(2 * self.known.len());
+        }
+        let servers = Arc::new(servers);
+        self.known.insert(servers.clone());
+        servers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::records::PppRow;
+
+    use super::*;
+
+    fn row(server: u16) -> SessionRow {
+        let server = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, server]);
+        let IpAddr::V6(server) = server else {
+            panic!("it is IPv6")
+        };
+        SessionRow {
+            ppp: Some(PppRow {
+                dns6: vec![server.octets().to_vec()],
+                ..PppRow::default()
+            }),
+            ..SessionRow::default()
+        }
+    }
+
+    #[test]
+    fn sessions_share_a_list_and_those_that_nobody_has_go() {
+        let mut servers = NameServers::default();
+        let first = servers.of(&row(1));
+        assert_eq!(first.len(), 1);
+        assert!(Arc::ptr_eq(&first, &servers.of(&row(1))));
+        assert!(servers.of(&SessionRow::default()).is_empty());
+        for number in 2..=u16::MAX / 8 {
+            servers.of(&row(number));
+            assert!(servers.known.len() <= FIRST_LOOK);
+        }
+        assert!(Arc::ptr_eq(&first, &servers.of(&row(1))), "somebody has it");
+    }
+}

@@ -1,0 +1,103 @@
+//! The destination of forwarding table updates: the packet threads in the daemon, or a plain table in the simulation.
+
+mod loader;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use holdfast_dataplane::TableUpdate;
+use holdfast_dataplane::ipsec::Interface;
+use holdfast_io::Dataplane;
+use holdfast_io::ipsec::Monitor;
+
+use self::loader::Loader;
+use super::path_mtu::Paths;
+use crate::table::indexes::directory::TunnelFacts;
+
+const LOG_TARGET: &str = "holdfast::table::packet_path";
+
+/// The data plane, as [`super::Forwarding`] sees it.
+pub trait PacketPath: Debug + Send {
+    /// The number of packet threads.
+    fn shards(&self) -> usize;
+
+    /// Changes the forwarding table. The change applies to every datagram that arrives after this call.
+    fn update(&self, update: TableUpdate);
+
+    /// Starts a bulk load. Its updates need not take effect before [`Self::finish_load`] returns.
+    fn begin_load(&mut self) {}
+
+    /// Waits until all updates since [`Self::begin_load`] are in effect.
+    fn finish_load(&mut self) {}
+
+    /// The largest IP packet, in bytes, that reaches the tunnel's peer, if that is known.
+    fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16>;
+
+    /// The IPsec interface that the route to the tunnel's peer uses, if any.
+    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface>;
+}
+
+/// The daemon's packet threads, and the kernel's routes.
+#[derive(Debug)]
+pub struct PacketThreads {
+    dataplane: Arc<Dataplane>,
+    paths: Paths,
+    ipsec: Arc<Monitor>,
+    loader: Option<Loader<TableUpdate>>,
+}
+
+impl PacketThreads {
+    pub fn new(dataplane: Arc<Dataplane>, paths: Paths, ipsec: Arc<Monitor>) -> Self {
+        Self {
+            dataplane,
+            paths,
+            ipsec,
+            loader: None,
+        }
+    }
+}
+
+impl PacketPath for PacketThreads {
+    fn shards(&self) -> usize {
+        self.dataplane.shards()
+    }
+
+    fn update(&self, update: TableUpdate) {
+        match &self.loader {
+            Some(loader) => loader.push(update),
+            None => apply(&self.dataplane, update),
+        }
+    }
+
+    fn begin_load(&mut self) {
+        let dataplane = self.dataplane.clone();
+        // Without the thread, loading only takes longer.
+        self.loader = Loader::start(move |update| apply(&dataplane, update)).ok();
+    }
+
+    fn finish_load(&mut self) {
+        if let Some(loader) = self.loader.take() {
+            loader.finish();
+        }
+    }
+
+    fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
+        self.paths.mtu(tunnel)
+    }
+
+    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface> {
+        let local = tunnel.local.map(|local| local.ip());
+        self.ipsec.interface_to(local, tunnel.peer.ip()).ok()?
+    }
+}
+
+fn apply(dataplane: &Dataplane, update: TableUpdate) {
+    let is_session = matches!(update, TableUpdate::Session(_));
+    // The packet threads end only with the node.
+    if dataplane.update(update).is_err() {
+        tracing::debug!(target: LOG_TARGET, "the packet threads have exited");
+    }
+    if is_session {
+        dataplane.tap().note_change();
+    }
+}

@@ -1,0 +1,181 @@
+//! Keeps the kernel's routes to the TUN interface and this node's BGP announcements in sync with the sessions
+//! in the table.
+//!
+//! The table's thread only collects the changed rows. Another thread derives the routes, because netlink
+//! requests block and a reload visits every session.
+
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use crossbeam_channel::Sender;
+use holdfast_aaa::prefixes::of_row;
+use holdfast_cluster::records::{Prefix, SessionRow};
+use holdfast_config::Config;
+use holdfast_dataplane::SessionRoute;
+use holdfast_io::KernelRoutes;
+use holdfast_io::anycast::Presence;
+use holdfast_lns::rows;
+use holdfast_ppp::Ncp;
+use holdfast_protocol::{Group, SessionIds};
+use ipnet::{IpNet, Ipv6Net};
+
+use crate::table::indexes::directory::Directory;
+
+/// The configured networks that are routed and announced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PoolNetworks {
+    all: Vec<IpNet>,
+    /// `[login] fixed_blocks`.
+    blocks: Vec<IpNet>,
+    /// The IPv6 pools, each with the length of the prefixes that subscribers get.
+    units: Vec<(Ipv6Net, u8)>,
+    /// `[ipsec] addresses`, which one node announces.
+    ipsec: Vec<IpNet>,
+}
+
+impl PoolNetworks {
+    pub fn of(config: &Config) -> Self {
+        Self {
+            all: config.networks(),
+            blocks: config.login.fixed_blocks.clone(),
+            units: config.prefix_units().collect(),
+            ipsec: config
+                .ipsec
+                .addresses
+                .iter()
+                .map(|address| IpNet::from(*address))
+                .collect(),
+        }
+    }
+}
+
+/// The changes that have not been sent to the routes thread yet.
+#[derive(Debug, Default)]
+struct Changes {
+    /// The changed rows, with `None` for a removed session.
+    rows: BTreeMap<SessionIds, Option<Arc<SessionRow>>>,
+    pools: Option<PoolNetworks>,
+    owned: Option<BTreeSet<Group>>,
+}
+
+/// Collects changes on the table's thread, and passes them to the routes thread. The default value routes
+/// nothing.
+#[derive(Debug, Default)]
+pub struct Reach {
+    changes: Changes,
+    thread: Option<(Sender<Changes>, JoinHandle<()>)>,
+}
+
+impl Reach {
+    /// Starts the routes' thread. `kernel` is `None` without a TUN interface, and `presence` without `[anycast]`.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn start(
+        pools: PoolNetworks,
+        kernel: Option<KernelRoutes>,
+        presence: Option<Arc<Presence>>,
+        directory: Arc<Directory>,
+    ) -> std::io::Result<Self> {
+        let (sender, changes) = crossbeam_channel::bounded(1);
+        let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory);
+        Ok(Self {
+            changes: Changes {
+                pools: Some(pools),
+                ..Changes::default()
+            },
+            thread: Some((
+                sender,
+                std::thread::Builder::new().name("routes".into()).spawn(run)?,
+            )),
+        })
+    }
+
+    /// Replaces the pools and blocks.
+    pub(crate) fn set_pools(&mut self, pools: PoolNetworks) {
+        self.changes.pools = Some(pools);
+    }
+
+    /// Records a session's new row or, with `None`, its removal.
+    pub(crate) fn set_row(&mut self, ids: SessionIds, row: Option<&Arc<SessionRow>>) {
+        if self.thread.is_some() {
+            self.changes.rows.insert(ids, row.cloned());
+        }
+    }
+
+    /// Sends the changes to the routes thread, with this node's groups if they have changed. While that
+    /// thread is busy, the changes accumulate here.
+    pub(crate) fn flush(&mut self, owned: Option<BTreeSet<Group>>) {
+        let changes = &mut self.changes;
+        changes.owned = owned.or(changes.owned.take());
+        let is_due = !changes.rows.is_empty() || changes.pools.is_some() || changes.owned.is_some();
+        if let Some((sender, _)) = self
+            .thread
+            .as_ref()
+            .filter(|(sender, _)| is_due && !sender.is_full())
+        {
+            sender
+                .send(std::mem::take(changes))
+                .expect("the routes' thread runs as long as its sender exists");
+        }
+    }
+}
+
+impl Drop for Reach {
+    fn drop(&mut self) {
+        if let Some((sender, thread)) = self.thread.take() {
+            drop(sender);
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Returns the IPv6 prefixes that a session keeps while it is not open, because it will probably reopen
+/// within a second. Packets to them are dropped without an ICMP Unreachable.
+pub(crate) fn held(row: &SessionRow) -> Vec<SessionRoute> {
+    let prefixes = of_row(row).into_iter().flatten();
+    prefixes.map(|prefix| IpNet::V6(prefix).into()).collect()
+}
+
+/// Returns the subscriber's routed networks and prefixes, excluding the IPv4 address, for each family whose
+/// NCP is open.
+pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
+    let Some(ppp) = &row.ppp else {
+        return Vec::new();
+    };
+    let (ipv4, ipv6) = (rows::has_open(row, Ncp::Ipcp), rows::has_open(row, Ncp::Ipv6cp));
+    let framed = ppp.routes.iter().enumerate().filter_map(|(index, prefix)| {
+        // Rows from older releases have no metrics.
+        Some((
+            net(prefix)?,
+            ppp.route_metrics.get(index).copied().unwrap_or_default(),
+        ))
+    });
+    let prefixes = of_row(row)
+        .into_iter()
+        .flatten()
+        .map(|prefix| (IpNet::V6(prefix), 0));
+    framed
+        .chain(prefixes)
+        .filter(|(net, _)| if net.addr().is_ipv4() { ipv4 } else { ipv6 })
+        .map(|(net, metric)| SessionRoute {
+            net,
+            metric,
+            opened_ms: ppp.opened_table_ms(),
+        })
+        .collect()
+}
+
+/// Returns a session's Framed-Routes without duplicates.
+pub fn framed(row: &SessionRow) -> impl Iterator<Item = IpNet> {
+    let mut seen = BTreeSet::new();
+    let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net);
+    routes.filter(move |net| seen.insert(*net))
+}
+
+fn net(prefix: &Prefix) -> Option<IpNet> {
+    IpNet::new(prefix.ip()?, u8::try_from(prefix.length).ok()?).ok()
+}

@@ -1,0 +1,146 @@
+//! The thread that turns the sessions' rows into kernel routes and announcements.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, RecvTimeoutError};
+use holdfast_cluster::records::SessionRow;
+use holdfast_io::KernelRoutes;
+use holdfast_io::anycast::{Networks, Outside, Presence, Slices};
+use holdfast_lns::rows;
+use holdfast_ppp::Ncp;
+use holdfast_protocol::{Group, SessionIds};
+use ipnet::IpNet;
+
+use super::{Changes, PoolNetworks};
+use crate::table::forwarding::address;
+use crate::table::forwarding::ipsec_holder::HOLDER_GROUP;
+use crate::table::indexes::directory::Directory;
+
+const LOG_TARGET: &str = "holdfast::table::reach::routes";
+
+/// How often the thread checks whether a link has been restored.
+const POLL: Duration = Duration::from_millis(50);
+/// With more routes than this, the routers need tenths of a second to follow a failover.
+const ADVISED_MAX: usize = 16_384;
+
+/// Runs until the sender is dropped.
+pub(super) fn run(
+    changes: &Receiver<Changes>,
+    mut kernel: Option<KernelRoutes>,
+    presence: Option<&Presence>,
+    directory: &Directory,
+) {
+    let (mut routes, mut has_warned) = (Routes::default(), false);
+    // The first changes are the whole table. Until then, the routes of an earlier process stay.
+    let mut next = changes.recv().map_err(RecvTimeoutError::from);
+    while !matches!(next, Err(RecvTimeoutError::Disconnected)) {
+        routes.apply(next.unwrap_or_default());
+        let changed = routes.outside.take_changed();
+        let networks = presence.and_then(|_| routes.announcement(&changed));
+        let outside = &routes.outside;
+        directory.set_outside(outside.networks());
+        // Update the kernel first, so that the traffic that an announcement attracts finds its route.
+        if let Some(kernel) = &mut kernel {
+            kernel.update(changed, |net| {
+                outside.wholes().contains(net) || outside.group_of(*net).is_some()
+            });
+        }
+        if let Some((presence, networks)) = presence.zip(networks) {
+            presence.set_networks(networks);
+            if outside.networks() > ADVISED_MAX && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "more than {ADVISED_MAX} fixed networks are announced one by one, which slows down a failover \
+                     in the routers; list their blocks in [login] fixed_blocks"
+                );
+            }
+        }
+        next = changes.recv_timeout(POLL);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Routes {
+    rows: BTreeMap<SessionIds, Arc<SessionRow>>,
+    outside: Outside,
+    slices: Slices,
+    ipsec: Vec<IpNet>,
+    owned: BTreeSet<Group>,
+    are_slices_changed: bool,
+}
+
+impl Routes {
+    fn apply(&mut self, changes: Changes) {
+        if let Some(pools) = changes.pools {
+            self.configure(pools);
+        }
+        if let Some(owned) = changes.owned {
+            (self.owned, self.are_slices_changed) = (owned, true);
+        }
+        for (ids, row) in changes.rows {
+            if let Some(before) = self.rows.remove(&ids) {
+                self.count(ids, &before, false);
+            }
+            if let Some(row) = row.filter(|row| row.ppp.is_some()) {
+                self.count(ids, &row, true);
+                self.rows.insert(ids, row);
+            }
+        }
+        self.outside.forget_unused();
+    }
+
+    fn configure(&mut self, pools: PoolNetworks) {
+        self.outside.configure(&pools.all, &pools.blocks);
+        // A block has no slices, because its addresses are not allocated by tunnel group.
+        let former = self.outside.wholes() - &pools.blocks.iter().chain(&pools.all).copied().collect();
+        self.slices = Slices::new(pools.all.into_iter().chain(former).collect(), pools.units);
+        (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);
+        let rows = std::mem::take(&mut self.rows);
+        rows.iter().for_each(|(ids, row)| self.count(*ids, row, true));
+        self.rows = rows;
+    }
+
+    /// Adds or removes the networks of a row.
+    fn count(&mut self, ids: SessionIds, row: &SessionRow, is_gained: bool) {
+        let address = address(row).map(|address| IpNet::from(IpAddr::V4(address)));
+        for net in address
+            .into_iter()
+            .chain(super::held(row).into_iter().map(|route| route.net))
+        {
+            self.outside.set(net, None, is_gained);
+            self.are_slices_changed |= self.slices.set(net, ids.0.group(), is_gained);
+        }
+        let opened = Reverse(row.ppp.as_ref().map_or(0, |ppp| ppp.opened_table_ms()));
+        let address = address
+            .filter(|_| rows::has_open(row, Ncp::Ipcp))
+            .map(|net| (net, 0));
+        let routes = super::routes(row)
+            .into_iter()
+            .map(|route| (route.net, route.metric));
+        for (net, metric) in address.into_iter().chain(routes) {
+            self.outside.set(net, Some((metric, opened, ids)), is_gained);
+        }
+    }
+
+    /// Returns the networks to announce, or `None` if nothing has changed since the last call.
+    fn announcement(&mut self, changed: &[IpNet]) -> Option<Networks> {
+        if !std::mem::take(&mut self.are_slices_changed) && changed.is_empty() {
+            return None;
+        }
+        let mut slices = self.slices.announced(&self.owned);
+        slices.extend(self.ipsec.iter().filter(|_| self.owned.contains(&HOLDER_GROUP)));
+        Some(Networks {
+            wholes: self.outside.wholes().clone(),
+            slices,
+            owned: self.owned.clone(),
+            outside: changed
+                .iter()
+                .map(|net| (*net, self.outside.group_of(*net)))
+                .collect(),
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! Decides for which Ethernet pseudowires this node may use the trunk. This module does no I/O.
+//!
+//! Two nodes on one VLAN would duplicate every broadcast and send each other's frames back to the peer. The
+//! rules are:
+//!
+//! 1. The newest open session for a VLAN is its *holder*. All nodes derive the same holder from the table.
+//! 2. A node detaches from the VLAN as soon as it applies the entry after which it no longer owns the holder.
+//! 3. The holder's owner attaches only once every former owner has detached: the former owner has reported
+//!    that entry as applied, or the leader has waited for its lease to end, or so much time has passed that
+//!    one of the two must be true.
+//! 4. An attached node uses the trunk only while it has a lease. The packet threads check that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::{Group, SessionIds};
+
+/// A position in the log, and when this node has applied it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Applied {
+    pub index: u64,
+    /// The time since boot.
+    pub at: Duration,
+}
+
+/// Tracks which session holds each VLAN or port, and when this node may attach to it.
+#[derive(Debug)]
+pub struct Holders {
+    me: NodeId,
+    owners: [NodeId; Group::COUNT],
+    /// The groups that this process has taken.
+    anchored: [bool; Group::COUNT],
+    sessions: BTreeMap<SessionIds, (Attachment, u64)>,
+    /// The open sessions of each VLAN or port, sorted by generation.
+    candidates: BTreeMap<Attachment, BTreeSet<(u64, SessionIds)>>,
+    holders: BTreeMap<Attachment, (SessionIds, NodeId)>,
+    /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands for any node.
+    leaving: BTreeMap<(u64, NodeId), Duration>,
+    /// This node's holders that are not attached yet, each with the log index at which it became the holder.
+    waiting: BTreeMap<SessionIds, u64>,
+    attached: BTreeSet<SessionIds>,
+    detached: Vec<SessionIds>,
+}
+
+impl Holders {
+    /// Creates a state in which no group has an owner.
+    pub fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            owners: [NodeId::NONE; Group::COUNT],
+            anchored: [false; Group::COUNT],
+            sessions: BTreeMap::new(),
+            candidates: BTreeMap::new(),
+            holders: BTreeMap::new(),
+            leaving: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            attached: BTreeSet::new(),
+            detached: Vec::new(),
+        }
+    }
+
+    /// Adds an open session. Its attachment and its generation never change.
+    pub fn put(&mut self, applied: Applied, ids: SessionIds, attachment: Attachment, generation: u64) {
+        if self
+            .sessions
+            .insert(ids, (attachment.clone(), generation))
+            .is_none()
+        {
+            self.candidates
+                .entry(attachment.clone())
+                .or_default()
+                .insert((generation, ids));
+            self.settle_with_port(applied, attachment);
+        }
+    }
+
+    pub fn remove(&mut self, applied: Applied, ids: SessionIds) {
+        let Some((attachment, generation)) = self.sessions.remove(&ids) else {
+            return;
+        };
+        let candidates = self.candidates.entry(attachment.clone()).or_default();
+        candidates.remove(&(generation, ids));
+        if candidates.is_empty() {
+            self.candidates.remove(&attachment);
+        }
+        self.settle_with_port(applied, attachment);
+    }
+
+    /// Records a group's owner.
+    pub fn set_owner(&mut self, applied: Applied, group: Group, owner: NodeId) {
+        self.owners[group.index()] = owner;
+        let of_group = self.sessions.range(super::sessions_of(group));
+        for attachment in of_group
+            .map(|(_, (attachment, _))| attachment.clone())
+            .collect::<Vec<_>>()
+        {
+            self.settle(applied, attachment);
+        }
+    }
+
+    /// Sets whether this process has taken a group that its node owns.
+    pub fn set_anchored(&mut self, group: Group, is_anchored: bool) {
+        self.anchored[group.index()] = is_anchored;
+    }
+
+    /// Records that the lease of `node` has ended. The leader grants it no new lease before it has applied
+    /// this entry.
+    pub fn note_fenced(&mut self, node: NodeId) {
+        self.leaving.retain(|(_, leaving), _| *leaving != node);
+    }
+
+    /// Records that the table was replaced or loaded, so that any node may be a former owner.
+    pub fn note_history_lost(&mut self, applied: Applied) {
+        self.leaving.insert((applied.index, NodeId::NONE), applied.at);
+    }
+
+    /// Returns the sessions that must be detached before the last change is reported as applied.
+    pub fn take_detached(&mut self) -> Vec<SessionIds> {
+        std::mem::take(&mut self.detached)
+    }
+
+    /// Returns the sessions that may be attached now. `has_applied` returns whether a node, or with `NONE`
+    /// every other member, has applied an entry. After the timeout `patience`, a node that has not applied
+    /// the entry has no lease either.
+    pub fn take_attached(
+        &mut self,
+        now: Duration,
+        patience: Duration,
+        has_applied: impl Fn(NodeId, u64) -> bool,
+    ) -> Vec<SessionIds> {
+        self.leaving
+            .retain(|(index, node), since| now < *since + patience && !has_applied(*node, *index));
+        let blocked = self
+            .leaving
+            .keys()
+            .next()
+            .filter(|_| !is_planted(Bug::TrunkShared))
+            .map_or(u64::MAX, |(index, _)| *index);
+        let is_due =
+            |ids: &SessionIds, index: &mut u64| *index < blocked && self.anchored[ids.0.group().index()];
+        let due: Vec<_> = self.waiting.extract_if(.., is_due).map(|(ids, _)| ids).collect();
+        self.attached.extend(&due);
+        due
+    }
+
+    /// Updates the holders of an attachment and of its port. A pseudowire for the whole port waits until no
+    /// VLAN of its trunk has a session. Both kinds coexist only during a configuration change.
+    fn settle_with_port(&mut self, applied: Applied, attachment: Attachment) {
+        let port = Attachment {
+            vlan: None,
+            ..attachment.clone()
+        };
+        self.settle(applied, port);
+        self.settle(applied, attachment);
+    }
+
+    fn settle(&mut self, applied: Applied, attachment: Attachment) {
+        let newest = self.candidates.get(&attachment).and_then(BTreeSet::last);
+        let holder = newest.filter(|_| attachment.vlan.is_some() || !self.has_vlans(&attachment));
+        let holder = holder.map(|(_, ids)| (*ids, self.owners[ids.0.group().index()]));
+        let before = match holder {
+            Some(holder) => self.holders.insert(attachment, holder),
+            None => self.holders.remove(&attachment),
+        };
+        if before == holder {
+            return;
+        }
+        match before {
+            Some((ids, owner)) if owner == self.me => {
+                self.waiting.remove(&ids);
+                self.detached.extend(self.attached.take(&ids));
+            }
+            Some((_, owner)) if owner != NodeId::NONE => {
+                _ = self.leaving.insert((applied.index, owner), applied.at)
+            }
+            _ => {}
+        }
+        if let Some((ids, _)) = holder.filter(|(_, owner)| *owner == self.me) {
+            self.waiting.insert(ids, applied.index);
+        }
+    }
+
+    fn has_vlans(&self, port: &Attachment) -> bool {
+        let first = Attachment {
+            vlan: Vlan::new(1),
+            ..port.clone()
+        };
+        let next = self.candidates.range(first..).next();
+        next.is_some_and(|(attachment, _)| attachment.trunk == port.trunk)
+    }
+}
+
+#[cfg(test)]
+mod tests;

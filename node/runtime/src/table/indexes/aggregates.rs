@@ -1,0 +1,120 @@
+//! Assigns sessions to aggregate rate limits, and holds the aggregates' state that a node's threads share.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::records::SessionRow;
+use holdfast_config::{AggregateTerms, Config};
+use holdfast_dataplane::rate::{AGGREGATES_MAX, Aggregates, Membership};
+use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_management::api::AggregateStatus;
+
+/// The numbers, counters and status of this node's aggregates.
+#[derive(Debug)]
+pub struct AggregateState {
+    /// The limits and counters that the packet threads use.
+    pub packets: Arc<Aggregates>,
+    /// For reports: the aggregates with their numbers, in the order of the configuration.
+    status: ArcSwap<Vec<(u8, AggregateStatus)>>,
+    /// The aggregates' names. An aggregate's number is its index plus one.
+    names: Mutex<Vec<String>>,
+}
+
+impl AggregateState {
+    pub(crate) fn new(shards: usize) -> Self {
+        Self {
+            packets: Arc::new(Aggregates::new(shards)),
+            status: ArcSwap::default(),
+            names: Mutex::default(),
+        }
+    }
+
+    /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers only one by one.
+    pub fn number(&self, config: &Config, name: &str) -> u8 {
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
+            if names.len() < AGGREGATES_MAX {
+                names.push(name.to_owned());
+                return names.len() - 1;
+            }
+            let is_removed =
+                |known: &String| config.aggregates.iter().all(|aggregate| aggregate.name != *known);
+            let at = names
+                .iter()
+                .position(is_removed)
+                .expect("a configuration has no more aggregates than numbers");
+            name.clone_into(&mut names[at]);
+            at
+        });
+        at as u8 + 1
+    }
+
+    /// Returns the aggregates of a session in a tunnel of this `[[lac]]`. A switched session is counted once,
+    /// on its inbound leg.
+    pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> Membership {
+        match SessionKind::of(row) {
+            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
+            SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) | SessionKind::Ethernet => {
+                return Membership::default();
+            }
+        }
+        config.membership(&terms(lac, row), |name| self.number(config, name))
+    }
+
+    /// Replaces the status of all aggregates, each with its number.
+    pub fn publish(&self, status: Vec<(u8, AggregateStatus)>) {
+        self.status.store(Arc::new(status));
+    }
+
+    /// Returns the status of the aggregates whose number `is_wanted` selects.
+    pub fn status(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<AggregateStatus> {
+        let all = self.status.load();
+        all.iter()
+            .filter(|(number, _)| is_wanted(*number))
+            .map(|(_, status)| status.clone())
+            .collect()
+    }
+}
+
+/// Whether the fast path drops what exceeds the session's own rate limit. Like the aggregates, this follows the configuration.
+pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
+    matches!(
+        SessionKind::of(row),
+        SessionKind::Terminated | SessionKind::Site(_)
+    ) && config.polices(&terms("", row))
+}
+
+fn terms<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
+    let ppp = row.ppp.as_ref();
+    AggregateTerms {
+        lac,
+        user: row.user().unwrap_or_default(),
+        policy: ppp
+            .and_then(|ppp| ppp.service.as_ref())
+            .map_or("", |service| &service.policy),
+        classes: ppp.map_or(&[], |ppp| &ppp.classes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_keeps_the_numbers_and_reuses_one_only_when_all_have_been_used() {
+        let state = AggregateState::new(1);
+        let numbers = |names: &mut dyn Iterator<Item = usize>| {
+            let section = |name| format!("[[aggregate]]\nname = '{name}'\nrealms = ['{name}']\n");
+            let config = holdfast_config::test_config::with(&names.map(section).collect::<String>());
+            Vec::from_iter(
+                config
+                    .aggregates
+                    .iter()
+                    .map(|aggregate| usize::from(state.number(&config, &aggregate.name))),
+            )
+        };
+        assert_eq!(numbers(&mut (1..=2)), [1, 2]);
+        assert_eq!(numbers(&mut [3, 2].into_iter()), [3, 2]);
+        assert_eq!(numbers(&mut (2..=256)), Vec::from_iter((2..=255).chain([1])));
+    }
+}

@@ -1,0 +1,136 @@
+//! An index of sessions by every identifier that a RADIUS server may use ([`Name`]), so that a CoA or Disconnect
+//! request does not scan hundreds of thousands of sessions.
+
+use std::collections::BTreeSet;
+use std::mem;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use dashmap::DashMap;
+use holdfast_aaa::coa::session_match::Name;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+/// The smallest IDs, as the lower bound of range queries.
+const FIRST: SessionIds = (
+    TunnelId::new(1).expect("not zero"),
+    SessionId::new(1).expect("not zero"),
+);
+
+/// Maps identifiers to sessions. Each identifier of a session is in one of the two collections, and takes 8
+/// bytes.
+#[derive(Debug)]
+pub(crate) struct Names {
+    /// One session for each identifier. Most identifiers are unique, and a hash map finds them with fewer
+    /// cache misses than a tree.
+    first: DashMap<Name, SessionIds>,
+    others: Mutex<BTreeSet<(Name, SessionIds)>>,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self {
+            first: DashMap::with_shard_amount(super::directory::LOCKS),
+            others: Mutex::default(),
+        }
+    }
+}
+
+impl Names {
+    /// Updates a session's identifiers. `before` is empty for a new session, and `after` for a removed one.
+    pub(crate) fn replace(&self, session: SessionIds, before: &[Name], after: &[Name]) {
+        if before == after {
+            return;
+        }
+        let mut others = self.others();
+        for name in before.iter().filter(|name| !after.contains(name)) {
+            if self.first.remove_if(name, |_, first| *first == session).is_none() {
+                others.remove(&(*name, session));
+            }
+        }
+        for name in after.iter().filter(|name| !before.contains(name)) {
+            if *self.first.entry(*name).or_insert(session) != session {
+                others.insert((*name, session));
+            }
+        }
+    }
+
+    /// Returns the sessions that have the rarest of these identifiers, a superset of those that have all of
+    /// them. Thousands of sessions may share an identifier, so the lists are read in lockstep until the
+    /// shortest ends.
+    pub(crate) fn rarest(&self, names: &[Name]) -> Vec<SessionIds> {
+        let others = self.others();
+        let named = |name: Name| {
+            let first = self.first.get(&name).map(|first| *first);
+            let others = others
+                .range((name, FIRST)..)
+                .map_while(move |entry| (entry.0 == name).then_some(entry.1));
+            first.into_iter().chain(others)
+        };
+        let mut all: Vec<_> = names.iter().map(|name| (named(*name), Vec::new())).collect();
+        while !all.is_empty() {
+            for (others, found) in &mut all {
+                match others.next() {
+                    Some(session) => found.push(session),
+                    None => return mem::take(found),
+                }
+            }
+        }
+        Vec::new()
+    }
+
+    fn others(&self) -> MutexGuard<'_, BTreeSet<(Name, SessionIds)>> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_aaa::coa::session_match::names;
+    use holdfast_cluster::records::{PppRow, SessionRow};
+
+    use super::*;
+
+    fn ids(tunnel: u16, session: u16) -> SessionIds {
+        let tunnel = TunnelId::new(tunnel).expect("not zero");
+        (tunnel, SessionId::new(session).expect("not zero"))
+    }
+
+    /// Returns the identifiers for a user name and an Acct-Session-Id.
+    fn named(user: &str, id: &str) -> Vec<Name> {
+        names(&SessionRow {
+            acct_session_id: id.to_owned(),
+            ppp: Some(PppRow {
+                user: user.into(),
+                ..PppRow::default()
+            }),
+            ..SessionRow::default()
+        })
+    }
+
+    #[test]
+    fn the_rarest_name_leads_to_a_session() {
+        let sessions = Names::default();
+        for session in 1..=1_000 {
+            sessions.replace(ids(7, session), &[], &named("guest", &session.to_string()));
+        }
+        sessions.replace(ids(u16::MAX, u16::MAX), &[], &named("ada", "1001"));
+        assert_eq!(sessions.rarest(&named("guest", "5")), [ids(7, 5)]);
+        assert_eq!(sessions.rarest(&named("guest", "")).len(), 1_000);
+        assert_eq!(sessions.rarest(&named("Ada", "")), [ids(u16::MAX, u16::MAX)]);
+        assert_eq!(sessions.rarest(&named("guest", "none")), []);
+        assert_eq!(sessions.rarest(&[]), []);
+    }
+
+    #[test]
+    fn a_session_is_found_by_the_names_that_it_has_now() {
+        let sessions = Names::default();
+        let (early, late) = (named("", "1"), named("ada", "1"));
+        sessions.replace(ids(1, 1), &[], &early);
+        sessions.replace(ids(1, 1), &early, &late);
+        assert_eq!(sessions.rarest(&named("ada", "")), [ids(1, 1)]);
+        sessions.replace(ids(1, 2), &[], &late);
+        sessions.replace(ids(1, 1), &late, &[]);
+        assert_eq!(sessions.rarest(&late), [ids(1, 2)]);
+        sessions.replace(ids(1, 2), &late, &[]);
+        assert!(sessions.first.is_empty() && sessions.others().is_empty());
+    }
+}

@@ -1,0 +1,533 @@
+//! Indexes over the session table for the control plane: tunnels by LAC, sessions by user and address, and their
+//! counts.
+//!
+//! The table thread writes the indexes, and any thread reads them. They are derived from the table, and are rebuilt
+//! when the process starts.
+
+mod duplicates;
+mod outbound_tunnels;
+mod shard_placement;
+mod updates;
+mod walk;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use dashmap::DashMap;
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{SessionRow, TunnelState};
+use holdfast_protocol::v3::Control;
+use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
+
+use self::outbound_tunnels::Dialled;
+pub use self::shard_placement::TunnelReservation;
+pub use self::walk::Visited;
+use holdfast_aaa::coa::session_match::Name;
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_dataplane::path_mtu::UNLIMITED;
+use holdfast_dataplane::routes::Assigned;
+use holdfast_dataplane::{SessionShared, SessionTotals, TunnelShared};
+use holdfast_io::PppRoute;
+use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey};
+use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::switching::lns_selection;
+use holdfast_management::support::CallTerms;
+use holdfast_telemetry::names;
+
+use crate::table::indexes::aggregates::AggregateState;
+use crate::table::indexes::coa_index::Names;
+use crate::table::indexes::netmasks::Netmasks;
+use crate::table::indexes::pseudowires::CircuitIndex;
+use crate::table::indexes::session_counts::Census;
+use crate::table::indexes::tunnel_ids::TunnelIds;
+use crate::table::indexes::undecodable::UndecodableRows;
+use crate::table::indexes::users::Users;
+use crate::table::line_quality_queue::EndedSessions;
+use crate::table::site_status::SiteStatuses;
+use crate::table::switching_loops::Passes;
+
+/// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
+pub(crate) const LOCKS: usize = 256;
+
+/// The data about a tunnel that actors and operator commands read without a table query.
+#[derive(Clone, Debug)]
+pub struct TunnelFacts {
+    /// The LAC's address and port.
+    pub peer: SocketAddr,
+    /// The local address to which the LAC sends.
+    pub local: Option<SocketAddr>,
+    /// The peer's tunnel ID. In an outbound tunnel it is 0 until the peer answers.
+    pub peer_tunnel: u32,
+    /// Whether the tunnel uses L2TPv3, or offers it.
+    pub is_v3: bool,
+    /// The IDs and nonces of L2TPv3; `None` for L2TPv2 and for a static pseudowire.
+    pub control: Option<Arc<Control>>,
+    /// The row's sequence numbers, for ride-through.
+    pub progress: Progress,
+    /// Name of the LAC profile.
+    pub profile: Arc<str>,
+    /// The Host Name that the LAC sent.
+    pub host_name: Arc<[u8]>,
+    /// The table time of the tunnel's creation, which distinguishes it from earlier tunnels with the same ID.
+    pub created_ms: u64,
+    /// The state in the last applied row.
+    pub state: TunnelState,
+    /// If this side has opened the tunnel, `profile` names a `[[forward]]` or `[[site]]`.
+    pub initiator: Initiator,
+    /// The configured endpoint of an outbound tunnel.
+    pub endpoint: Option<Endpoint>,
+    /// The Tie Breaker in our SCCRQ, if both ends may open the tunnel.
+    pub tie_breaker: Option<u64>,
+    /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
+    pub answers_calls: bool,
+    /// The IPsec mode in which the tunnel was opened.
+    pub ipsec: Option<Mode>,
+    /// Whether the LAC has acknowledged our StopCCN.
+    pub heard: bool,
+    /// Shared with the packet threads.
+    pub shared: Arc<TunnelShared>,
+}
+
+impl TunnelFacts {
+    /// Where our SCCRQ went. The peer may have answered from another port.
+    pub fn dialled_address(&self) -> SocketAddr {
+        let mut address = self.peer;
+        address.set_port(self.endpoint.as_ref().map_or(self.peer.port(), Endpoint::port));
+        address
+    }
+
+    fn is_of(&self, (peer, peer_tunnel): PeerKey, local: Option<SocketAddr>, state: TunnelState) -> bool {
+        (self.peer, self.peer_tunnel, self.local, self.state) == (peer, peer_tunnel, local, state)
+    }
+}
+
+/// The data about a session that actors and operator commands read without a table query.
+#[derive(Clone, Debug)]
+pub struct SessionFacts {
+    /// The encapsulation of data messages to the LAC, with the LAC's IDs.
+    pub encapsulation: holdfast_dataplane::Encapsulation,
+    /// Shared with the packet threads.
+    pub shared: Arc<SessionShared>,
+    /// The IPv4 address in the session's row.
+    pub address: Option<Ipv4Addr>,
+    /// Lets a search skip the session without reading its row, which would cost several cache misses.
+    pub terms: CallTerms,
+    /// Caches [`holdfast_lns::rows::session_kind::is_connecting`], so that a search need not read the row.
+    pub is_connecting: bool,
+    /// The session's aggregates, according to the configuration when the row was last applied.
+    pub membership: holdfast_dataplane::rate::Membership,
+    /// Whether its policy has `rate_mode = "police"`.
+    pub is_policed: bool,
+    /// See [`holdfast_dataplane::SessionEntry::is_probed`].
+    pub is_probed: bool,
+    /// The current row, shared with the table and the session's actor.
+    pub row: Arc<SessionRow>,
+    /// Whether the packet threads have the session; see [`UndecodableRows`].
+    pub is_served: bool,
+}
+
+impl SessionFacts {
+    fn user(&self) -> &[u8] {
+        online_user(&self.row)
+    }
+}
+
+/// Thread-safe indexes of all tunnels and sessions in the table.
+#[derive(Debug)]
+pub struct Directory {
+    peers: DashMap<PeerKey, Known>,
+    tunnels: DashMap<TunnelId, TunnelFacts, Assigned>,
+    ids: TunnelIds,
+    ipsec: Mutex<BTreeSet<(Mode, TunnelId)>>,
+    /// Boxed, because up to half of a hash map is empty.
+    sessions: DashMap<SessionIds, Box<SessionFacts>, Assigned>,
+    addresses: DashMap<Ipv4Addr, SessionIds>,
+    reserved: DashMap<SessionIds, Ipv4Addr>,
+    users: Users,
+    names: Names,
+    census: Census,
+    profiles: DashMap<Arc<str>, ProfileUse>,
+    /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
+    /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
+    load_of_shard: Mutex<Vec<usize>>,
+    session_count: AtomicUsize,
+    tunnel_count: AtomicUsize,
+    outside: AtomicUsize,
+    /// The outbound tunnels and their call counts, by `[[forward]]` or `[[site]]` and endpoint.
+    dialled: Mutex<Dialled>,
+    /// The attempt number and the outbound call of each switched session.
+    onward: DashMap<SessionIds, (u32, SessionIds)>,
+    passes: Passes,
+    lines: SiteStatuses,
+    circuits: CircuitIndex,
+    aggregates: AggregateState,
+    ended: EndedSessions,
+    netmasks: Mutex<Netmasks>,
+    undecodable: UndecodableRows,
+    /// The expiry dates of the sessions that have one, in seconds since 1970.
+    expiries: DashMap<SessionIds, u64, Assigned>,
+    missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
+    /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
+    departed: DashMap<String, Departed>,
+}
+
+/// The traffic counters of an ended session.
+#[derive(Clone, Debug)]
+struct Departed {
+    shared: Arc<SessionShared>,
+    /// The index of the log entry that removed the session.
+    index: u64,
+}
+
+/// The numbers of tunnels and sessions of one LAC profile.
+#[derive(Clone, Copy, Debug, Default)]
+struct ProfileUse {
+    tunnels: usize,
+    sessions: usize,
+}
+
+impl Directory {
+    /// Creates an empty directory.
+    pub fn new(shards: usize) -> Self {
+        Self {
+            peers: DashMap::new(),
+            tunnels: DashMap::default(),
+            ids: TunnelIds::default(),
+            ipsec: Mutex::default(),
+            sessions: DashMap::with_hasher_and_shard_amount(Assigned::default(), LOCKS),
+            addresses: DashMap::with_shard_amount(LOCKS),
+            reserved: DashMap::new(),
+            users: Users::default(),
+            census: Census::default(),
+            names: Names::default(),
+            profiles: DashMap::new(),
+            load_of_shard: Mutex::new(vec![0; shards]),
+            session_count: AtomicUsize::new(0),
+            tunnel_count: AtomicUsize::new(0),
+            outside: AtomicUsize::new(0),
+            dialled: Mutex::default(),
+            onward: DashMap::new(),
+            passes: Passes::default(),
+            lines: SiteStatuses::default(),
+            circuits: CircuitIndex::default(),
+            aggregates: AggregateState::new(shards),
+            ended: EndedSessions::default(),
+            netmasks: Mutex::default(),
+            undecodable: UndecodableRows::default(),
+            expiries: DashMap::default(),
+            missing_filters: Default::default(),
+            departed: DashMap::new(),
+        }
+    }
+
+    /// Returns how many networks of open sessions are outside all pools and blocks.
+    pub fn outside(&self) -> usize {
+        self.outside.load(Relaxed)
+    }
+
+    pub(crate) fn set_outside(&self, networks: usize) {
+        self.outside.store(networks, Relaxed);
+    }
+
+    /// Returns the number of sessions, counting each switched session once.
+    pub fn sessions(&self) -> usize {
+        self.session_count.load(Relaxed)
+    }
+
+    /// Returns the number of session rows, counting both legs of each switched session.
+    pub fn entries(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Returns the number of tunnels, excluding tombstones.
+    pub fn tunnels(&self) -> usize {
+        self.tunnel_count.load(Relaxed)
+    }
+
+    /// Returns the number of sessions of one LAC profile.
+    pub fn sessions_of_profile(&self, profile: &str) -> usize {
+        self.profiles.get(profile).map_or(0, |used| used.sessions)
+    }
+
+    /// Returns the number of tunnels of one LAC profile.
+    pub fn tunnels_of_profile(&self, profile: &str) -> usize {
+        self.profiles.get(profile).map_or(0, |used| used.tunnels)
+    }
+
+    /// Returns the tunnel ID allocator.
+    pub fn ids(&self) -> &TunnelIds {
+        &self.ids
+    }
+
+    /// Every tunnel of the table.
+    pub fn all_tunnels(&self) -> Vec<TunnelId> {
+        self.tunnels.iter().map(|entry| *entry.key()).collect()
+    }
+
+    /// Every session of the table.
+    pub fn all_sessions(&self) -> Vec<SessionIds> {
+        self.sessions.iter().map(|entry| *entry.key()).collect()
+    }
+
+    /// Returns the tunnels that match a predicate.
+    pub fn tunnels_where(&self, is_meant: impl Fn(&TunnelFacts) -> bool) -> BTreeSet<TunnelId> {
+        let meant = self.tunnels.iter().filter(|facts| is_meant(facts.value()));
+        meant.map(|facts| *facts.key()).collect()
+    }
+
+    pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelFacts> {
+        self.tunnels.get(&tunnel).map(|facts| facts.clone())
+    }
+
+    /// Where the PPP frames of a session go.
+    pub fn route(&self, (tunnel, session): SessionIds) -> Option<PppRoute> {
+        if !self.undecodable.serves((tunnel, session)) {
+            return None;
+        }
+        let (local, peer) = self.tunnels.view(&tunnel, |_, lac| (lac.local, lac.peer))?;
+        let call = self.sessions.get(&(tunnel, session))?;
+        Some(PppRoute {
+            tunnel,
+            session,
+            local,
+            peer,
+            encapsulation: call.encapsulation,
+            sequencing: call.row.sequencing_required,
+            shared: call.shared.clone(),
+        })
+    }
+
+    pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
+        self.sessions
+            .get(&(tunnel, session))
+            .map(|facts| SessionFacts::clone(&facts))
+    }
+
+    /// Returns the established tunnels of LACs that answer outgoing calls, by profile and sorted by ID. Scans
+    /// all tunnels.
+    pub fn callable_tunnels(&self) -> BTreeMap<Arc<str>, Vec<TunnelId>> {
+        let mut callable = BTreeMap::<_, Vec<_>>::new();
+        for facts in self.tunnels.iter() {
+            if facts.answers_calls
+                && facts.initiator == Initiator::Peer
+                && facts.state == TunnelState::Established
+            {
+                callable
+                    .entry(facts.profile.clone())
+                    .or_default()
+                    .push(*facts.key());
+            }
+        }
+        callable.values_mut().for_each(|tunnels| tunnels.sort_unstable());
+        callable
+    }
+
+    /// The tunnels that use IPsec in this mode, unless they are closed.
+    pub fn ipsec_tunnels(&self, mode: Mode) -> Vec<(TunnelId, TunnelFacts)> {
+        let [first, last] = [1, u16::MAX].map(|id| (mode, TunnelId::new(id).expect("not zero")));
+        let ids: Vec<_> = self.lock_ipsec().range(first..=last).map(|(_, id)| *id).collect();
+        let tunnels = ids.into_iter().filter_map(|id| Some((id, self.tunnel(id)?)));
+        tunnels
+            .filter(|(_, facts)| facts.state != TunnelState::Closed)
+            .collect()
+    }
+
+    fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
+        self.ipsec.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The sessions of sites that are no longer configured.
+    pub fn orphaned_lines(&self, is_known: impl Fn(&str) -> bool) -> Vec<SessionIds> {
+        self.lines.forget(&is_known);
+        let unknown = |site: &str| !is_known(site);
+        self.lines.sessions(unknown).collect()
+    }
+
+    /// The status of the site-to-site tunnels.
+    pub fn lines(&self) -> &SiteStatuses {
+        &self.lines
+    }
+
+    /// The levels, counters and status of the aggregates.
+    pub fn aggregates(&self) -> &AggregateState {
+        &self.aggregates
+    }
+
+    /// The Ethernet pseudowires.
+    pub fn circuits(&self) -> &CircuitIndex {
+        &self.circuits
+    }
+
+    /// The wide netmasks and the shared networks. The table's thread needs this lock for every session.
+    pub fn netmasks(&self) -> MutexGuard<'_, Netmasks> {
+        self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The rows that this release cannot decode.
+    pub fn undecodable(&self) -> &UndecodableRows {
+        &self.undecodable
+    }
+
+    /// The filters that sessions use and this node's configuration lacks.
+    pub fn missing_filters(&self) -> BTreeSet<String> {
+        BTreeSet::clone(&self.missing_filters.load())
+    }
+
+    pub(crate) fn set_missing_filters(&self, names: BTreeSet<String>) {
+        self.missing_filters.store(Arc::new(names));
+    }
+
+    /// The sessions that have just ended.
+    pub fn ended(&self) -> &EndedSessions {
+        &self.ended
+    }
+
+    /// Returns the outbound call of a switched session, which may still be in setup.
+    pub fn onward(&self, session: SessionIds) -> Option<SessionIds> {
+        self.onward.get(&session).map(|known| known.1)
+    }
+
+    /// Returns the index of switched calls that detects switching loops.
+    pub fn passes(&self) -> &Passes {
+        &self.passes
+    }
+
+    /// See [`lns_selection::outdated`].
+    pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
+        lns_selection::outdated(*self.onward.get(&session)?, (attempt, call))
+    }
+
+    /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers
+    /// vary the case.
+    pub fn sessions_of_user(&self, user: &[u8], but: SessionIds) -> u32 {
+        let open = self.users.count(user);
+        let own = self.sessions.get(&but);
+        let own = own.is_some_and(|facts| names::eq_folded(facts.user(), user));
+        open.saturating_sub(u32::from(own))
+    }
+
+    /// Returns a user's open sessions except `but`, newest first.
+    pub fn latest_of_user(
+        &self,
+        user: &[u8],
+        but: SessionIds,
+    ) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
+        self.of_user(user).filter(move |(ids, _)| *ids != but)
+    }
+
+    /// The open sessions of a user, the newest first.
+    pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
+        let facts = self.users.known(user).into_iter();
+        let facts = facts.filter_map(|ids| Some((ids, self.session(ids.0, ids.1)?)));
+        facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
+    }
+
+    /// Returns a superset of the sessions that have all these identifiers.
+    pub fn named(&self, names: &[Name]) -> Vec<SessionIds> {
+        self.names.rarest(names)
+    }
+
+    /// The session that has this address.
+    pub fn holder(&self, address: Ipv4Addr) -> Option<SessionIds> {
+        self.addresses.get(&address).map(|holder| *holder)
+    }
+
+    /// The address that a session has, reserved or confirmed.
+    pub fn address_of(&self, session: SessionIds) -> Option<Ipv4Addr> {
+        let reserved = self.reserved.get(&session).map(|address| *address);
+        reserved.or_else(|| self.sessions.get(&session).and_then(|facts| facts.address))
+    }
+
+    /// Reserves an address for a session, and returns the previous reservation.
+    pub fn reserve(&self, session: SessionIds, address: Ipv4Addr) -> Option<Ipv4Addr> {
+        self.reserved.insert(session, address)
+    }
+
+    /// Removes and returns a session's address reservation.
+    pub fn unreserve(&self, session: SessionIds) -> Option<Ipv4Addr> {
+        self.reserved.remove(&session).map(|(_, address)| address)
+    }
+
+    /// Returns the half-open and established tunnels.
+    pub fn live_tunnels(&self) -> Vec<TunnelId> {
+        let live = |state| matches!(state, TunnelState::HalfOpen | TunnelState::Established);
+        self.tunnels
+            .iter()
+            .filter(|facts| live(facts.state))
+            .map(|facts| *facts.key())
+            .collect()
+    }
+
+    /// Returns the LAC's address and the local address of each established tunnel.
+    pub fn established_lacs(&self) -> impl Iterator<Item = (IpAddr, IpAddr)> + '_ {
+        let established = self
+            .tunnels
+            .iter()
+            .filter(|facts| facts.state == TunnelState::Established);
+        established.filter_map(|facts| Some((facts.peer.ip(), facts.local?.ip())))
+    }
+
+    /// Returns the path MTU to each LAC in bytes, as the minimum over its tunnels.
+    pub fn ways(&self) -> BTreeMap<IpAddr, u16> {
+        let mut ways = BTreeMap::new();
+        for facts in &self.tunnels {
+            let mtu = ways.entry(facts.peer.ip()).or_insert(UNLIMITED);
+            *mtu = facts.shared.path_mtu().min(*mtu);
+        }
+        ways
+    }
+
+    /// Records that the LAC has acknowledged our StopCCN.
+    pub fn note_heard(&self, tunnel: TunnelId) {
+        if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
+            facts.heard = true;
+        }
+    }
+
+    /// Returns whether all of `these` tunnels are closed or have had their StopCCN acknowledged.
+    pub fn all_quiet(&self, these: impl Fn(TunnelId) -> bool) -> bool {
+        let mut all = self.tunnels.iter().filter(|facts| these(*facts.key()));
+        all.all(|facts| match facts.state {
+            TunnelState::HalfOpen | TunnelState::Established => false,
+            TunnelState::Closing => facts.heard,
+            TunnelState::Closed => true,
+        })
+    }
+
+    /// Calls `look` for every tunnel. The callback runs under a lock, and can block the table thread.
+    pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelFacts)) {
+        for entry in &self.tunnels {
+            look(*entry.key(), entry.value());
+        }
+    }
+
+    /// The expiry date of a session, in seconds since 1970.
+    pub fn expiry(&self, session: SessionIds) -> Option<u64> {
+        self.expiries.get(&session).map(|unix_s| *unix_s)
+    }
+
+    /// The numbers of sessions by tunnel and state.
+    pub fn census(&self) -> &Census {
+        &self.census
+    }
+
+    /// Returns the traffic that this process has counted for a live or ended session.
+    pub fn counted(&self, session: SessionIds, acct_session_id: &str) -> Option<SessionTotals> {
+        let live = self.sessions.get(&session);
+        let live = live.filter(|facts| facts.row.acct_session_id == acct_session_id);
+        if let Some(facts) = live {
+            return Some(facts.shared.totals());
+        }
+        self.departed
+            .get(acct_session_id)
+            .map(|gone| gone.shared.totals())
+    }
+}
+
+/// The user of an open session; empty for any other.
+fn online_user(row: &SessionRow) -> &[u8] {
+    row.user().filter(|_| row.is_open()).unwrap_or_default()
+}

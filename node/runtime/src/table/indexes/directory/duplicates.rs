@@ -1,0 +1,67 @@
+//! Finds tunnels by the peer's address and tunnel ID, to detect retransmitted SCCRQs and superseded tunnels.
+
+use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey, Repeat};
+use holdfast_protocol::TunnelId;
+
+use super::Directory;
+
+impl Directory {
+    /// Classifies an SCCRQ whose peer key a tunnel already holds. Returns `None` if the key is free.
+    pub fn repeated(&self, key: &PeerKey, sccrq_hash: u64) -> Option<Repeat> {
+        self.peers.get_mut(key).map(|mut known| known.judge(sccrq_hash))
+    }
+
+    /// Returns the half-open tunnel that holds this key. An established tunnel ignores messages without its
+    /// ID, because the real peer has that ID, and an attacker who only guesses the peer's address does not.
+    pub fn half_open(&self, key: &PeerKey) -> Option<TunnelId> {
+        let known = self.peers.get(key)?;
+        (!known.is_established()).then_some(known.tunnel)
+    }
+
+    /// Claims a peer key for a tunnel that is about to be proposed. Returns `false` if a half-open tunnel
+    /// holds the key.
+    pub fn claim(&self, key: PeerKey, new: Known) -> bool {
+        let mut claimed = true;
+        self.peers
+            .entry(key)
+            .and_modify(|known| claimed = known.give_way(new))
+            .or_insert(new);
+        claimed
+    }
+
+    /// Completes a claim. If the table rejected the tunnel, its ID and shard slot are released, and the key
+    /// returns to its previous holder.
+    pub fn claim_judged(&self, key: &PeerKey, tunnel: TunnelId, accepted: bool) {
+        if accepted {
+            return;
+        }
+        self.ids.give_back(tunnel);
+        self.unload(tunnel);
+        self.disclaim(key, tunnel);
+    }
+
+    /// Releases a peer key if this tunnel holds it.
+    pub(super) fn disclaim(&self, key: &PeerKey, tunnel: TunnelId) {
+        let gone = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
+        // If a half-open tunnel fails, the key returns to the established tunnel that held it before.
+        if let Some(earlier) = gone.and_then(|(_, known)| known.withdrawn()) {
+            self.peers.insert(*key, earlier);
+        }
+    }
+
+    /// Returns, only once, the established tunnel that held the key of `tunnel` before its LAC restarted.
+    pub fn superseded_by(&self, tunnel: TunnelId) -> Option<TunnelId> {
+        let facts = self.tunnel(tunnel)?;
+        let mut known = self.peers.get_mut(&(facts.peer, facts.peer_tunnel))?;
+        known.take_superseded(tunnel)
+    }
+
+    /// Returns whether the LAC of `tunnel` has restarted and has a new tunnel with the same key. This depends
+    /// only on the rows.
+    pub fn is_superseded(&self, tunnel: TunnelId) -> bool {
+        self.tunnel(tunnel).is_some_and(|facts| {
+            let known = self.peers.get(&(facts.peer, facts.peer_tunnel));
+            known.is_some_and(|known| known.has_replaced(tunnel))
+        })
+    }
+}

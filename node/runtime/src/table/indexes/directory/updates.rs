@@ -1,0 +1,285 @@
+//! Updates the indexes when a tunnel or session is added, changed or removed.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use holdfast_aaa::coa::session_match;
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey};
+use holdfast_lns::ride_through::responder;
+use holdfast_lns::rows;
+use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_lns::rows::{ipsec, v3};
+use holdfast_lns::tunnel::{dialled_endpoint, tie_breaker};
+use holdfast_protocol::{SessionIds, TunnelId};
+
+use super::{Departed, Directory, SessionFacts, TunnelFacts, online_user};
+
+impl Directory {
+    /// Returns whether the entry of an established L2TPv2 tunnel already matches this row. Most changes
+    /// concern only sequence numbers and messages.
+    pub(in crate::table) fn is_unchanged(&self, tunnel: TunnelId, row: &TunnelRow) -> bool {
+        let local = row.local.as_ref().and_then(|address| address.to_std());
+        let known = self.tunnels.get(&tunnel).zip(rows::peer(row));
+        row.state() == TunnelState::Established
+            && known.is_some_and(|(facts, peer)| {
+                !facts.is_v3 && facts.is_of((peer, row.peer_tunnel_id), local, row.state())
+            })
+    }
+
+    /// Updates a tunnel's sequence numbers from its row.
+    pub(in crate::table) fn note_progress(&self, tunnel: TunnelId, row: &TunnelRow) {
+        if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
+            facts.progress = responder::progress(row);
+        }
+    }
+
+    pub(in crate::table) fn put_onward(&self, session: SessionIds, attempt: u32, call: SessionIds) {
+        self.onward.insert(session, (attempt, call));
+    }
+
+    /// Removes the outbound calls that no longer exist, and returns their switched sessions.
+    pub(in crate::table) fn forget_calls(&self, is_there: impl Fn(SessionIds) -> bool) -> Vec<SessionIds> {
+        self.passes.retain(&is_there);
+        let known = self.onward.iter().map(|entry| (*entry.key(), entry.value().1));
+        let gone: Vec<_> = known.filter(|(_, call)| !is_there(*call)).collect();
+        gone.into_iter()
+            .filter(|(caller, call)| self.remove_onward(*caller, *call))
+            .map(|(caller, _)| caller)
+            .collect()
+    }
+
+    /// Unlinks `call` from a switched session. Returns whether it was the session's outbound call.
+    pub(in crate::table) fn remove_onward(&self, session: SessionIds, call: SessionIds) -> bool {
+        let removed = self.onward.remove_if(&session, |_, known| known.1 == call);
+        removed.is_some()
+    }
+
+    /// Adds or updates a tunnel from its applied row, and returns its previous state.
+    pub(in crate::table) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
+        let (peer, initiator) = (rows::peer(row)?, row.initiator());
+        let peer_tunnel = row.peer_tunnel_id;
+        let local = row.local.as_ref().and_then(|address| address.to_std());
+        let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
+        let before = known.as_ref().map(|facts| facts.state);
+        let key = (peer, peer_tunnel);
+        // Most changes concern only sequence numbers and messages, and need no new entry.
+        if known
+            .as_ref()
+            .is_some_and(|facts| facts.is_of(key, local, row.state()))
+        {
+            self.note_progress(tunnel, row);
+            self.note_key(key, tunnel, row);
+            return before;
+        }
+        let profile: Arc<str> = row.profile.as_str().into();
+        match before {
+            // A closed tunnel from a snapshot or from the disk is not counted.
+            None if row.state() == TunnelState::Closed => self.ids.note_taken(tunnel),
+            None => {
+                self.ids.note_taken(tunnel);
+                // A tunnel that was claimed on this node already has its shard slot.
+                if self.peers.get(&key).is_none_or(|known| known.tunnel != tunnel) {
+                    let mut load = self.loads();
+                    let shard = tunnel.shard(load.len());
+                    load[shard] += 1;
+                }
+                self.tunnel_count_changed(&profile, initiator, true);
+            }
+            Some(TunnelState::Closed) => {}
+            Some(_) if row.state() == TunnelState::Closed => {
+                self.unload(tunnel);
+                self.tunnel_count_changed(&profile, initiator, false);
+            }
+            Some(_) => {}
+        }
+        let facts = TunnelFacts {
+            peer,
+            local,
+            peer_tunnel,
+            is_v3: row.is_v3(),
+            control: v3::control(row)
+                .filter(|_| !holdfast_lns::rows::ethernet::is_static(row))
+                .map(Arc::new),
+            progress: responder::progress(row),
+            profile,
+            host_name: row.host_name.as_slice().into(),
+            created_ms: row.created_ms,
+            state: row.state(),
+            initiator,
+            endpoint: dialled_endpoint(row),
+            tie_breaker: tie_breaker(row),
+            answers_calls: row.bearer != 0,
+            ipsec: ipsec::mode(row),
+            heard: known.as_ref().is_some_and(|facts| facts.heard),
+            shared: known.map_or_else(Arc::default, |facts| facts.shared),
+        };
+        if initiator == Initiator::Local {
+            let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
+            self.note_dialled(tunnel, &facts, is_up);
+            facts
+                .shared
+                .set_awaits_answer(facts.state == TunnelState::HalfOpen);
+        }
+        if let Some(mode) = facts.ipsec {
+            self.lock_ipsec().insert((mode, tunnel));
+        }
+        self.tunnels.insert(tunnel, facts);
+        self.note_key(key, tunnel, row);
+        before
+    }
+
+    fn note_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
+        // The key detects repeated SCCRQs, so outbound tunnels do not need it.
+        if row.initiator() == Initiator::Local {
+            return;
+        }
+        match row.state() {
+            TunnelState::HalfOpen | TunnelState::Established => {
+                let new = Known::of_row(tunnel, row);
+                self.peers.entry(key).or_insert(new).note(new);
+            }
+            TunnelState::Closing | TunnelState::Closed => self.disclaim(&key, tunnel),
+        }
+    }
+
+    /// Removes a tunnel's tombstone. Its ID may be reused from the table time `free_from_ms`.
+    pub(in crate::table) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
+        self.undecodable.set((tunnel, None), None);
+        self.ids.note_resting(tunnel, free_from_ms);
+        if let Some((_, facts)) = self.tunnels.remove(&tunnel) {
+            if facts.initiator == Initiator::Local {
+                self.note_dialled(tunnel, &facts, false);
+            }
+            self.disclaim(&(facts.peer, facts.peer_tunnel), tunnel);
+            if let Some(mode) = facts.ipsec {
+                self.lock_ipsec().remove(&(mode, tunnel));
+            }
+            if facts.state != TunnelState::Closed {
+                self.unload(tunnel);
+                self.tunnel_count_changed(&facts.profile, facts.initiator, false);
+            }
+        }
+    }
+
+    /// Updates the tunnel counts. An outbound tunnel is not counted for a LAC profile, even one with the same
+    /// name.
+    fn tunnel_count_changed(&self, profile: &Arc<str>, initiator: Initiator, more: bool) {
+        match more {
+            true => self.tunnel_count.fetch_add(1, Relaxed),
+            false => self.tunnel_count.fetch_sub(1, Relaxed),
+        };
+        if initiator == Initiator::Peer {
+            let mut used = self.profiles.entry(profile.clone()).or_default();
+            used.tunnels = match more {
+                true => used.tunnels + 1,
+                false => used.tunnels.saturating_sub(1),
+            };
+        }
+    }
+
+    /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether it was equal.
+    pub(in crate::table) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
+        let facts = self.sessions.get_mut(&session).filter(|facts| facts.row == *row);
+        facts.map(|mut facts| facts.row = row.clone()).is_some()
+    }
+
+    /// Adds or updates a session, and returns its previous entry.
+    pub(in crate::table) fn put_session(
+        &self,
+        session: SessionIds,
+        facts: SessionFacts,
+    ) -> Option<SessionFacts> {
+        if let Some(address) = facts.address {
+            self.addresses.insert(address, session);
+            self.reserved
+                .remove_if(&session, |_, reserved| *reserved == address);
+        }
+        let (names, row) = (session_match::names(&facts.row), facts.row.clone());
+        let before = self.sessions.insert(session, Box::new(facts));
+        self.census
+            .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
+        let names_before = before.as_ref().map(|before| session_match::names(&before.row));
+        self.names
+            .replace(session, &names_before.unwrap_or_default(), &names);
+        let user_before = before.as_ref().map(|before| before.user());
+        self.users
+            .replace(session, user_before.unwrap_or_default(), online_user(&row));
+        if before.is_none() {
+            self.session_count_changed(session.0, &row, true);
+        }
+        before.map(|facts| *facts)
+    }
+
+    pub(in crate::table) fn set_expiry(&self, session: SessionIds, unix_s: Option<u64>) {
+        match unix_s {
+            Some(unix_s) => _ = self.expiries.insert(session, unix_s),
+            None => _ = self.expiries.remove(&session),
+        }
+    }
+
+    fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
+        match SessionKind::of(row) {
+            SessionKind::Switched(Leg::Outbound(_)) => self.count_brought(tunnel, more),
+            SessionKind::Terminated
+            | SessionKind::Switched(Leg::Inbound(_))
+            | SessionKind::Site(_)
+            | SessionKind::Ethernet => {
+                match more {
+                    true => self.session_count.fetch_add(1, Relaxed),
+                    false => self.session_count.fetch_sub(1, Relaxed),
+                };
+            }
+        }
+        let facts = self.tunnels.get(&tunnel);
+        if let Some(facts) = facts.filter(|facts| facts.initiator == Initiator::Peer) {
+            let mut used = self.profiles.entry(facts.profile.clone()).or_default();
+            used.sessions = match more {
+                true => used.sessions + 1,
+                false => used.sessions.saturating_sub(1),
+            };
+        }
+    }
+
+    /// Removes a session, and returns its entry.
+    pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
+        let removed = self.sessions.remove(&session);
+        self.undecodable.set((session.0, Some(session.1)), None);
+        self.set_expiry(session, None);
+        let (_, before) = removed?;
+        self.session_count_changed(session.0, &before.row, false);
+        self.census.replace(session.0, Some(&before.row), None);
+        self.names
+            .replace(session, &session_match::names(&before.row), &[]);
+        self.users.replace(session, before.user(), &[]);
+        self.forget_address(session, before.address);
+        Some(*before)
+    }
+
+    /// Keeps the local traffic counters of a session that the log entry `index` removed, until
+    /// [`Self::forget_departed`].
+    pub(in crate::table) fn depart(&self, facts: &SessionFacts, index: u64) {
+        let totals = facts.shared.totals();
+        if totals.received_packets > 0 || totals.sent_packets > 0 {
+            let shared = facts.shared.clone();
+            let name = facts.row.acct_session_id.clone();
+            self.departed.insert(name, Departed { shared, index });
+        }
+    }
+
+    /// Drops the counters of sessions that were removed up to the log entry `index`, unless `is_wanted`
+    /// selects them.
+    pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
+        self.departed
+            .retain(|name, gone| gone.index > index || is_wanted(name));
+    }
+
+    /// Removes an address from the index if this session holds it.
+    pub(in crate::table) fn forget_address(&self, session: SessionIds, address: Option<Ipv4Addr>) {
+        if let Some(address) = address {
+            self.addresses.remove_if(&address, |_, holder| *holder == session);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The rows with stored state that this release cannot decode.
+//!
+//! Unless that state is optional, the node does not serve the session: it forwards nothing and runs no actor
+//! for it. The session keeps its addresses, and the LAC or an operator can still clear it.
+
+use std::collections::BTreeMap;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+
+use holdfast_cluster::extensions::Undecodable;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+
+/// Identifies the row of a session, or that of the tunnel itself.
+pub type RowId = (TunnelId, Option<SessionId>);
+
+/// The table thread writes this index, and any thread reads it. It is normally empty.
+#[derive(Debug, Default)]
+pub struct UndecodableRows(RwLock<BTreeMap<RowId, Undecodable>>);
+
+impl UndecodableRows {
+    /// Why this node does not serve a tunnel.
+    pub fn of_tunnel(&self, tunnel: TunnelId) -> Option<Undecodable> {
+        self.obstacle((tunnel, None))
+    }
+
+    /// Why this node does not serve a session. The cause may be in its tunnel's row.
+    pub fn of_session(&self, (tunnel, session): SessionIds) -> Option<Undecodable> {
+        self.obstacle((tunnel, Some(session)))
+            .or_else(|| self.of_tunnel(tunnel))
+    }
+
+    /// Whether this node serves a session.
+    pub fn serves(&self, ids: SessionIds) -> bool {
+        self.of_session(ids).is_none()
+    }
+
+    /// The number of tunnel and session rows that prevent service.
+    pub fn unserved(&self) -> usize {
+        self.read()
+            .values()
+            .filter(|what| what.prevents_service())
+            .count()
+    }
+
+    /// Returns whether this has changed the entry.
+    pub(crate) fn set(&self, row: RowId, what: Option<Undecodable>) -> bool {
+        if self.read().get(&row) == what.as_ref() {
+            return false;
+        }
+        let mut rows = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match what {
+            Some(what) => rows.insert(row, what),
+            None => rows.remove(&row),
+        };
+        true
+    }
+
+    /// All rows in the index.
+    pub(crate) fn rows(&self) -> Vec<RowId> {
+        self.read().keys().copied().collect()
+    }
+
+    fn obstacle(&self, row: RowId) -> Option<Undecodable> {
+        self.read()
+            .get(&row)
+            .copied()
+            .filter(|what| what.prevents_service())
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<RowId, Undecodable>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}

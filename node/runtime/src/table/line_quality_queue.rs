@@ -1,0 +1,41 @@
+//! Queues ended sessions until their final traffic has been added to the line quality time series.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::indexes::directory::{SessionFacts, TunnelFacts};
+
+/// Maximum queued sessions. The queue is drained every few seconds.
+const WAITING_MAX: usize = 262_144;
+
+/// A bounded queue of ended sessions.
+#[derive(Debug, Default)]
+pub struct EndedSessions(Mutex<Option<Ended>>);
+
+/// The sessions that have ended since they were last taken.
+#[derive(Debug, Default)]
+pub struct Ended {
+    pub sessions: Vec<(TunnelFacts, SessionFacts)>,
+    /// How many sessions were dropped because the queue was full.
+    pub dropped: u64,
+}
+
+impl EndedSessions {
+    /// Drains the queue. Sessions are queued only after the first call.
+    pub fn take(&self) -> Ended {
+        self.lock().replace(Ended::default()).unwrap_or_default()
+    }
+
+    pub(super) fn note(&self, tunnel: TunnelFacts, session: &SessionFacts) {
+        match &mut *self.lock() {
+            Some(ended) if ended.sessions.len() < WAITING_MAX => {
+                ended.sessions.push((tunnel, session.clone()))
+            }
+            Some(ended) => ended.dropped += 1,
+            None => {}
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Ended>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

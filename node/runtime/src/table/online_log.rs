@@ -1,0 +1,32 @@
+//! Logs that a subscriber has come online. The call history logs the end of the session.
+
+use holdfast_aaa::prefixes::of_row;
+use holdfast_cluster::records::SessionRow;
+use holdfast_protocol::TunnelId;
+use holdfast_telemetry::logging::Escaped;
+use ipnet::Ipv6Net;
+
+use super::forwarding::address;
+
+const LOG_TARGET: &str = "holdfast::table::online";
+
+/// Logs that a subscriber is online. The IDs are plain fields, because a span would cost as much as the log
+/// line itself.
+pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
+    let Some(ppp) = &row.ppp else { return };
+    let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());
+    let address = address(row).map_or_else(String::new, |address| address.to_string());
+    let [link, delegated] = of_row(row).map(shown);
+    tracing::info!(
+        target: LOG_TARGET,
+        %tunnel,
+        session = row.session_id,
+        user = %Escaped(&ppp.user),
+        address,
+        link,
+        delegated,
+        calling = %Escaped(&row.calling_number),
+        lac = %Escaped(lac),
+        "subscriber online"
+    );
+}

@@ -1,0 +1,319 @@
+//! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns the groups
+//! of dead nodes.
+
+pub mod rules;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::commands::Assign;
+use holdfast_cluster::liveness::{self, Health, Liveness, Reassign};
+use holdfast_cluster::replica::{self, Lineage};
+use holdfast_cluster::table::Ownership;
+use holdfast_cluster::{NodeId, Replica, Timers};
+use holdfast_io::clock;
+use holdfast_protocol::Group;
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+
+use self::rules::{WitnessLeadership, voting};
+use crate::members::{FromPeer, Members, Timing};
+use crate::peers::Past;
+use crate::table::forwarding::isolation::Isolation;
+
+const LOG_TARGET: &str = "holdfast::table::detector";
+
+/// The state of this process that it reports to the other members.
+#[derive(Clone, Copy, Debug)]
+pub struct Own {
+    /// The incarnation under which this process has taken its groups.
+    pub incarnation: u64,
+    /// The last log entry whose effects have reached the whole node. The leader grants a lease only to a node
+    /// that has processed the loss of any groups.
+    pub applied: u64,
+    /// The health of this node's threads.
+    pub health: Health,
+}
+
+/// The result of one round of failure detection. The first three fields are set only on the leader.
+#[derive(Debug, Default)]
+pub struct Judged {
+    /// The group reassignments to propose.
+    pub assigns: Vec<Assign>,
+    /// The next adjustment of the cluster's timers to propose.
+    pub timers: Option<Timers>,
+    /// The member to which this degraded node should transfer the leadership.
+    pub next_leader: Option<NodeId>,
+    /// Until when this node may forward user data, whether it leads or not.
+    pub forward_until: Duration,
+    /// Until when this node's table is current enough to treat an address as unassigned.
+    pub knows_until: Duration,
+}
+
+/// Drives [`Liveness`] on the table thread, and publishes its results.
+#[derive(Debug)]
+pub struct Membership {
+    node: NodeId,
+    witness_leadership: WitnessLeadership,
+    members: Arc<Members>,
+    liveness: Liveness,
+    /// The cluster generation in this node's Hello.
+    lineage: Lineage,
+    metrics: Arc<Metrics>,
+    isolation: Isolation,
+    /// The stored membership in this node's Hello.
+    past: Past,
+}
+
+impl Membership {
+    /// Creates a failure detector that sends its first heartbeats at once. `boot` must be unique to this
+    /// process.
+    pub fn new(
+        node: NodeId,
+        boot: u64,
+        members: Arc<Members>,
+        group: replica::Members,
+        lineage: Lineage,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let now = clock::since_boot();
+        let mut liveness = Liveness::new(node, boot, voting(&group), now);
+        liveness.set_isolation_limit(members.isolation_limit);
+        metrics.set_limit(Limit::Isolation, members.isolation_limit.as_secs());
+        members.group.store(Arc::new(group));
+        Self {
+            node,
+            witness_leadership: WitnessLeadership::default(),
+            liveness,
+            lineage,
+            isolation: Isolation::new(members.clone(), metrics.clone()),
+            members,
+            metrics,
+            past: Past::default(),
+        }
+    }
+
+    /// Returns this node's view of the members.
+    pub fn view(&self) -> &dyn crate::members::ClusterView {
+        &*self.members
+    }
+
+    pub(crate) fn members(&self) -> &Arc<Members> {
+        &self.members
+    }
+
+    /// Transfers the leadership away from a witness, which should lead only while no other member can. Call
+    /// this once per Raft tick.
+    pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
+        let leads_as_witness = self.members.is_witness(self.node) && replica.leadership().is_self;
+        if self.witness_leadership.tick(leads_as_witness)
+            && let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders())
+        {
+            tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
+        }
+    }
+
+    /// Applies a change of the Raft group's membership.
+    pub fn set_group(&mut self, now: Duration, group: replica::Members) {
+        self.liveness.set_members(now, voting(&group));
+        self.members.group.store(Arc::new(group));
+        self.carry_out();
+    }
+
+    /// Handles a member's heartbeat or the exit of its process.
+    pub fn handle(&mut self, now: Duration, from: FromPeer) {
+        match from {
+            // The replica and the table thread handle these.
+            FromPeer::Raft(_) | FromPeer::Superseded(_) => {}
+            FromPeer::Probe(node, octets) => {
+                if self.liveness.handle_message(now, node, &octets).is_err() {
+                    self.metrics.count(Counter::ProbesMalformed);
+                }
+            }
+            FromPeer::Gone(node) => self.liveness.handle_closed(now, node),
+        }
+        self.carry_out();
+    }
+
+    /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
+    /// nodes.
+    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: Own) -> Judged {
+        let leadership = replica.leadership();
+        self.tell_detector(now, replica, own);
+        self.liveness.handle_timeout(now);
+        self.carry_out();
+        self.publish();
+        let timers = self.tune(now, replica);
+        let forward_until = self.isolation.look(now, self.liveness.forward_until());
+        let knows_until = self.isolation.knows_until(forward_until);
+        if self.lineage != replica.lineage() {
+            // This node is joining a cluster, and has received its table.
+            self.lineage = replica.lineage();
+            self.members.peers.set_lineage(self.lineage);
+        }
+        self.remember(past(replica));
+        if !leadership.is_self {
+            return Judged {
+                forward_until,
+                knows_until,
+                ..Judged::default()
+            };
+        }
+        let groups: Vec<Ownership> = Group::all()
+            .map(|group| replica.table().ownership(group))
+            .collect();
+        let due = self
+            .liveness
+            .reassign(now, &groups, &self.members.witnesses.load());
+        let assign = |reassign| self.assign(reassign, leadership.term);
+        Judged {
+            assigns: due.into_iter().map(assign).collect(),
+            timers,
+            next_leader: self.next_leader(now, &groups, replica),
+            forward_until,
+            knows_until,
+        }
+    }
+
+    fn tell_detector(&mut self, now: Duration, replica: &Replica, own: Own) {
+        rules::update_view(&mut self.liveness, now, replica, own);
+        self.liveness
+            .set_shortest_timeout(**self.members.shortest_timeout.load());
+        self.liveness.set_ways(**self.members.own_ways.load());
+        self.liveness.set_full(replica.reserve_in_use());
+        self.liveness.set_health(own.health);
+        self.liveness.set_unfit_members(self.members.fitness().unfit());
+    }
+
+    /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
+    fn tune(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
+        let timing = Timing {
+            timers: replica.table().timers(),
+            needed_timeout: self.liveness.needed_timeout(now),
+            round_trips: self.liveness.round_trips(now),
+        };
+        if timing.timers.timeout() != self.members.timing().timers.timeout() {
+            self.metrics.count(Counter::TimeoutChanges);
+            let timeout_ms = timing.timers.timeout().as_millis() as u64;
+            tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
+        }
+        note(&self.members.timing, timing);
+        rules::adapt_timers(&mut self.liveness, now, replica)
+    }
+
+    fn next_leader(&mut self, now: Duration, groups: &[Ownership], replica: &Replica) -> Option<NodeId> {
+        let voters = replica.members().voters;
+        let mut progress = replica.progress();
+        progress.retain(|member| voters.contains(&member.id));
+        let serves = |node| !self.members.is_witness(node);
+        progress.sort_by_key(|member| {
+            std::cmp::Reverse((serves(member.id), member.recently_active, member.matched))
+        });
+        let best: Vec<NodeId> = progress.into_iter().map(|member| member.id).collect();
+        let next = self.liveness.pass_lead_to(now, groups, &best)?;
+        let why = match replica.reserve_in_use() {
+            true => "the disk is full",
+            false => "this node is stalling",
+        };
+        tracing::warn!(target: LOG_TARGET, to = next.get(), "{why}; transferring leadership to another node");
+        Some(next)
+    }
+
+    fn assign(&self, reassign: Reassign, term: u64) -> Assign {
+        let from = reassign.from;
+        if from != NodeId::NONE {
+            self.metrics.count(Counter::Takeovers);
+            let why = match () {
+                () if !reassign.steps_aside => "is down",
+                () if self.members.health(from) == Health::Hung => "has a hung thread",
+                () if self.members.health(from) == Health::Stalling => "is stalling",
+                () if self.liveness.full().contains(&from) => "has a full disk",
+                () if self.members.is_unfit(from) => "lacks a filter or RADIUS",
+                () if self.members.ways(from).lacs.is_missed() => "has no route to the LACs",
+                () => "has no route to the core",
+            };
+            tracing::warn!(
+                target: LOG_TARGET,
+                node = from.get(),
+                to = %crate::table::listed(&reassign.alive),
+                "the groups of a node that {why} are reassigned to other nodes (failover)"
+            );
+        }
+        rules::assign_command(reassign, term)
+    }
+
+    /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
+    /// time.
+    pub fn assign_judged(&mut self, from: NodeId, applied: u64) {
+        self.liveness.handle_verdict(from, applied);
+    }
+
+    fn carry_out(&mut self) {
+        while let Some(output) = self.liveness.poll_output() {
+            match output {
+                liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
+                liveness::Output::Down(node) => {
+                    tracing::warn!(target: LOG_TARGET, node = node.get(), "a member is unresponsive")
+                }
+                liveness::Output::Back(node) => {
+                    tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
+                }
+                liveness::Output::Lonely(lonely) => {
+                    self.members.lonely.store(lonely, Relaxed);
+                    log_lonely(lonely);
+                }
+            }
+        }
+    }
+
+    /// Updates the stored membership in the Hello of future connections.
+    fn remember(&mut self, past: Past) {
+        if self.past != past {
+            self.past.clone_from(&past);
+            self.members.peers.set_past(past);
+        }
+    }
+
+    fn publish(&self) {
+        let fresh = self.liveness.fresh_until().unwrap_or(Duration::MAX);
+        let fresh = u64::try_from(fresh.as_millis()).unwrap_or(u64::MAX);
+        // Release ordering: a thread that sees this lease also sees which groups have moved to other nodes.
+        self.members.fresh_until_ms.store(fresh, Release);
+        self.members.applied.store(Arc::new(self.liveness.applied()));
+        self.members.horizon.store(self.liveness.horizon(), Relaxed);
+        note(&self.members.alive, self.liveness.alive().into_keys().collect());
+        note(&self.members.ways, self.liveness.ways());
+        note(&self.members.services, self.liveness.services());
+        note(&self.members.full, self.liveness.full());
+        note(&self.members.health, self.liveness.health());
+    }
+}
+
+/// Returns the membership that a replica has stored.
+pub fn past(replica: &Replica) -> Past {
+    let members = replica.members();
+    Past {
+        group: members.all().into_iter().collect(),
+        known: replica.table().known_nodes().collect(),
+        learners: members.learners,
+    }
+}
+
+fn note<T: PartialEq>(known: &ArcSwap<T>, now: T) {
+    if **known.load() != now {
+        known.store(Arc::new(now));
+    }
+}
+
+fn log_lonely(lonely: bool) {
+    if lonely {
+        tracing::error!(
+            target: LOG_TARGET,
+            "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
+             be set up or closed"
+        );
+    } else {
+        tracing::info!(target: LOG_TARGET, "the cluster has a quorum again");
+    }
+}

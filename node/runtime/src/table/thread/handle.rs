@@ -1,0 +1,310 @@
+//! The queues to the table thread. Any thread can submit proposals, queries and configuration changes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
+use holdfast_aaa::Filters;
+use holdfast_cluster::commands::{Command, ExtendedCommand, Take};
+use holdfast_cluster::replica::Replica;
+use holdfast_cluster::{Life, NodeId, Table, Verdict};
+use holdfast_lns::admission::sccrq_duplicates::PeerKey;
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::{Group, TunnelId};
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use tokio::sync::oneshot;
+
+use super::published::Published;
+use crate::members::FromPeer;
+use crate::table::forwarding::route_sync::PoolNetworks;
+
+/// How many requests may wait for the table thread. If the queue is full, a proposal is dropped and its proposer
+/// repeats it.
+pub const REQUESTS_MAX: usize = 65_536;
+
+/// How many messages from other members may wait for the table thread. Further messages are dropped, as on any network.
+const PEER_MESSAGES_MAX: usize = 65_536;
+
+/// How long [`TableHandle::ask_soon`] waits for earlier proposals.
+const PROPOSALS_PATIENCE: Duration = Duration::from_millis(200);
+
+/// Where the result of a proposal is sent.
+#[derive(Debug)]
+pub enum ReplyTo {
+    /// To a tunnel's actor: the answer to a change of this revision.
+    Change {
+        tunnel: TunnelId,
+        /// The generation under which the change was proposed.
+        life: Life,
+        /// The revision that was proposed.
+        revision: u64,
+    },
+    /// To the shard, which starts the tunnel that was created or reclaimed.
+    Birth {
+        tunnel: TunnelId,
+        /// The peer's key that was claimed for the tunnel, if the tunnel is new.
+        key: Option<PeerKey>,
+    },
+    /// To a tunnel's actor: the answer to the removal of its tombstone.
+    Removal { tunnel: TunnelId },
+    /// To the failure detector: the answer to the reassignment of this member's groups.
+    Assign(NodeId),
+    /// To a caller that awaits the result.
+    Waiter(oneshot::Sender<Verdict>),
+    /// The result is discarded.
+    Nobody,
+}
+
+/// Reads the table.
+pub type Query = Box<dyn FnOnce(&Table) + Send>;
+
+/// An operation on the Raft group itself.
+pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
+
+/// An input of the [`crate::table::engine::TableEngine`].
+pub enum Request {
+    /// A command without extensions. It remains for programs written against earlier releases.
+    Propose(ReplyTo, Box<Command>),
+    /// See [`TableHandle::propose_extended`].
+    ProposeExtended(ReplyTo, Box<ExtendedCommand>),
+    /// See [`TableHandle::query`].
+    Query(Query),
+    /// See [`TableHandle::steer`].
+    Steer(Steer),
+    /// See [`TableHandle::set_pools`].
+    Pools(PoolNetworks),
+    /// See [`TableHandle::set_filters`].
+    Filters(Arc<Filters>),
+    /// See [`TableHandle::regroup`].
+    Regroup(Vec<holdfast_protocol::SessionIds>),
+    /// See [`TableHandle::stop`].
+    Stop,
+}
+
+/// The sending end of the queues to the table thread.
+#[derive(Clone, Debug)]
+pub struct TableHandle {
+    requests: Sender<Request>,
+    /// A separate queue, so that heartbeats do not wait behind proposals.
+    peers: Sender<FromPeer>,
+    published: Arc<Published>,
+    metrics: Arc<Metrics>,
+}
+
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Propose(reply, _) | Self::ProposeExtended(reply, _) => {
+                f.debug_tuple("Propose").field(reply).finish()
+            }
+            Self::Query(_) => f.write_str("Query"),
+            Self::Steer(_) => f.write_str("Steer"),
+            Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
+            Self::Pools(pools) => f.debug_tuple("Pools").field(pools).finish(),
+            Self::Regroup(sessions) => f.debug_tuple("Regroup").field(&sessions.len()).finish(),
+            Self::Stop => f.write_str("Stop"),
+        }
+    }
+}
+
+impl TableHandle {
+    /// The values that any thread can read without a query.
+    pub fn published(&self) -> &Published {
+        &self.published
+    }
+
+    /// Queues a message from another member. If the queue is full, the message is dropped, as on any network.
+    pub fn from_peer(&self, from: FromPeer) {
+        if !offer(&self.peers, PEER_MESSAGES_MAX, from) {
+            self.metrics.count(Counter::PeersFramesDropped);
+        }
+    }
+
+    /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
+    /// and the proposer repeats it.
+    pub fn propose(&self, reply: ReplyTo, command: impl Into<Command>) -> bool {
+        self.propose_extended(reply, command.into().into())
+    }
+
+    /// Like [`Self::propose`], for a command of any table version.
+    pub fn propose_extended(&self, reply: ReplyTo, command: ExtendedCommand) -> bool {
+        self.metrics.count(Counter::Proposals);
+        let taken = self.request(Request::ProposeExtended(reply, Box::new(command)));
+        if !taken {
+            self.metrics.count(Counter::ProposalsDropped);
+        }
+        taken
+    }
+
+    /// The number of changes that wait to be proposed.
+    pub fn waiting(&self) -> usize {
+        self.requests.len() + self.published.waiting.load(Relaxed)
+    }
+
+    /// The number of changes that one log entry takes at present. It is lower on a slow or overloaded host.
+    pub fn entry_capacity(&self) -> usize {
+        self.published.entry_capacity.load(Relaxed)
+    }
+
+    /// Runs `read` on the table after all earlier proposals. Returns `false` if the query cannot be queued.
+    pub fn query(&self, read: impl FnOnce(&Table) + Send + 'static) -> bool {
+        self.request(Request::Query(Box::new(read)))
+    }
+
+    /// Like [`Self::query`], but returns the result. `None` if the queue is full or the thread has stopped.
+    pub async fn ask<R: Send + 'static>(&self, read: impl FnOnce(&Table) -> R + Send + 'static) -> Option<R> {
+        let (answer, answered) = oneshot::channel();
+        let asked = self.query(move |table| {
+            // The caller may have stopped waiting.
+            let _ = answer.send(read(table));
+        });
+        if asked { answered.await.ok() } else { None }
+    }
+
+    /// Like [`Self::ask`], but does not wait for earlier proposals, which takes long in a mass redial.
+    pub async fn peek<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Table) -> R + Send + 'static,
+    ) -> Option<R> {
+        self.steer(|replica| read(replica.table())).await
+    }
+
+    /// Like [`Self::ask`], but waits only briefly for earlier proposals. Operators expect to see the effect
+    /// of their last command, but also need an answer during a mass redial.
+    pub async fn ask_soon<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Table) -> R + Send + 'static,
+    ) -> Option<R> {
+        let _ = tokio::time::timeout(PROPOSALS_PATIENCE, self.ask(|_| ())).await;
+        self.peek(read).await
+    }
+
+    /// Changes or inspects the Raft group on the table thread. `None` if the queue is full or the thread has stopped.
+    pub async fn steer<R: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Replica) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (answer, answered) = oneshot::channel();
+        let steer = move |replica: &mut Replica| {
+            // The caller may have stopped waiting.
+            let _ = answer.send(change(replica));
+        };
+        let asked = self.request(Request::Steer(Box::new(steer)));
+        if asked { answered.await.ok() } else { None }
+    }
+
+    /// Replaces the pools that are routed and announced. Returns `false` if the request cannot be queued.
+    pub fn set_pools(&self, pools: PoolNetworks) -> bool {
+        self.request(Request::Pools(pools))
+    }
+
+    /// Replaces the filters that apply to packets. Returns `false` if the request cannot be queued.
+    pub fn set_filters(&self, filters: Arc<Filters>) -> bool {
+        self.request(Request::Filters(filters))
+    }
+
+    /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request cannot be queued.
+    pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
+        self.request(Request::Regroup(sessions))
+    }
+
+    /// Stops the thread once all earlier proposals are on disk.
+    pub fn stop(&self) {
+        let _ = self.requests.send(Request::Stop);
+    }
+
+    fn request(&self, request: Request) -> bool {
+        self.published.failure().is_none() && offer(&self.requests, REQUESTS_MAX, request)
+    }
+}
+
+/// Sends a message unless the queue already has `most`. A bounded channel would allocate all of its slots at
+/// the start.
+fn offer<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
+    queue.len() < most && queue.send(message).is_ok()
+}
+
+/// The thread's end of a [`TableHandle`].
+#[derive(Debug)]
+pub struct TableEnd {
+    pub(crate) requests: Receiver<Request>,
+    pub(crate) peers: Receiver<FromPeer>,
+    pub(crate) published: Arc<Published>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl TableEnd {
+    /// Whether a request waits.
+    pub fn has_requests(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
+    /// The next request, or [`Request::Stop`] once all handles are gone.
+    pub fn poll_request(&self) -> Option<Request> {
+        match self.requests.try_recv() {
+            Ok(request) => Some(request),
+            Err(TryRecvError::Disconnected) => Some(Request::Stop),
+            Err(TryRecvError::Empty) => None,
+        }
+    }
+}
+
+/// Creates the queues to a table thread that has not started yet. Requests wait until it starts.
+pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
+    let (sender, requests) = unbounded();
+    let (to_table, peers) = unbounded();
+    let published = Arc::new(Published::new(node));
+    let handle = TableHandle {
+        requests: sender,
+        peers: to_table,
+        published: published.clone(),
+        metrics: metrics.clone(),
+    };
+    let end = TableEnd {
+        requests,
+        peers,
+        published,
+        metrics,
+    };
+    (handle, end)
+}
+
+/// The command by which a starting process takes over its node's groups. A standalone node takes all groups.
+pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
+    let owned = Group::all().filter(|group| !in_cluster || table.ownership(*group).owner == node);
+    Take {
+        groups: owned.map(|group| u32::from(group.get())).collect(),
+        node: node.get(),
+        incarnation: match is_planted(Bug::IncarnationKept) {
+            true => table.incarnation(node).unwrap_or(1),
+            false => table.next_incarnation(node),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::log::MemoryLog;
+    use holdfast_cluster::replica::ReplicaConfig;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_operator_gets_an_answer_while_earlier_proposals_wait() {
+        let node = NodeId::new(1);
+        let (table, end) = channel(node, Arc::default());
+        std::thread::spawn(move || {
+            let (mut replica, _) =
+                Replica::open(ReplicaConfig::single(node, 1), MemoryLog::new()).expect("opens");
+            let mut deferred = Vec::new();
+            while let Ok(request) = end.requests.recv_timeout(Duration::from_secs(30)) {
+                match request {
+                    Request::Steer(steer) => steer(&mut replica),
+                    request => deferred.push(request),
+                }
+            }
+        });
+        assert_eq!(table.ask_soon(Table::session_count).await, Some(0));
+    }
+}

@@ -1,0 +1,268 @@
+//! Receives the messages of other members, and dispatches each to the table thread, a shard, a packet thread or
+//! [`Heard`].
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use holdfast_cluster::{NodeId, replica};
+use holdfast_io::{Inbound, clock};
+use holdfast_protocol::TunnelId;
+use holdfast_telemetry::metrics::{Counter, Metrics};
+use tokio::sync::mpsc;
+
+use crate::members::config_consistency::Agreement;
+use crate::members::joining::Knock;
+use crate::members::leader_commands::Message;
+use crate::members::remote_session_commands::{RemoteOrder, StillThere};
+use crate::members::{FromPeer, Heard, call_history, handover, host_addresses, relay_codec, traces};
+use crate::peers::{Frame, Hello, Passed, PeerEvents};
+use crate::table::TableHandle;
+use crate::table::ended_calls::Event;
+
+const LOG_TARGET: &str = "holdfast::table::incoming";
+
+/// Dispatches the messages of other members. It runs on the peers thread, and must not block.
+#[derive(Debug)]
+pub struct Incoming {
+    table: TableHandle,
+    shards: Vec<mpsc::Sender<Inbound>>,
+    heard: Arc<Heard>,
+    metrics: Arc<Metrics>,
+    /// The members that have been connected since their process last exited.
+    seen: Mutex<BTreeSet<NodeId>>,
+}
+
+impl Incoming {
+    pub fn new(
+        table: TableHandle,
+        shards: Vec<mpsc::Sender<Inbound>>,
+        heard: Arc<Heard>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let _ = heard.counters.metrics.set(metrics.clone());
+        Self {
+            table,
+            shards,
+            heard,
+            metrics,
+            seen: Mutex::default(),
+        }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.seen.lock().expect("nothing panics with the set locked")
+    }
+
+    fn on_order(&self, from: NodeId, order: &[u8]) {
+        // Check this first: a disconnect command starts with a tunnel ID, which can look like any other
+        // message's tag.
+        if let Some(packet) = relay_codec::disconnect_from(order) {
+            return self.deliver(Some(packet), 0);
+        }
+        if self.heard.topics.take(from, order) {
+            return;
+        }
+        if let Some(agreement) = Agreement::decode(order) {
+            return self.heard.agreements.changed(from, agreement);
+        }
+        if let Some(order) = handover::Notice::decode(order) {
+            return self.on_hand_over(from, order);
+        }
+        if let Some(message) = Message::decode(order) {
+            if !self.heard.leader_orders.take(from, message) {
+                self.metrics.count(Counter::OrdersDropped);
+            }
+            return;
+        }
+        if let Some(order) = RemoteOrder::decode(order) {
+            if !self.heard.remote_orders.take(order) {
+                self.metrics.count(Counter::OrdersDropped);
+            }
+            return;
+        }
+        if let Some(StillThere(ids)) = StillThere::decode(order) {
+            return self.table.published().signs.note(ids);
+        }
+        if let Some(networks) = host_addresses::decode(order) {
+            return self.heard.hosts.set(from, networks);
+        }
+        if let Some(knock) = Knock::decode(order) {
+            return self.heard.knocks.heard(from, knock);
+        }
+        if let Some(is_taken) = self.heard.inquiries.take(from, order) {
+            return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
+        }
+        if traces::take(&self.table.published().tracer, from, order) || self.heard.trunks.take(from, order) {
+            return;
+        }
+        let told = call_history::decode(order).map(|record| Event::Told(record.to_vec()));
+        let told = told.or_else(|| Some(Event::Forget(call_history::decode_forget(order)?.to_vec(), None)));
+        if let Some(event) = told {
+            return self.table.published().calls_over.note(&self.metrics, event);
+        }
+        tracing::debug!(
+            target: LOG_TARGET,
+            from = from.get(),
+            "ignoring an unknown command from a member with a newer version"
+        );
+    }
+
+    fn on_totals(&self, from: NodeId, report: &[u8]) {
+        let exchange = &self.heard.counters.exchange;
+        let Some(taken) = exchange.handle_totals(clock::since_boot(), from, report) else {
+            return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
+        };
+        self.metrics.add(Counter::ReportsRefused, taken.refused);
+        if !taken.clock.is_zero() {
+            self.heard.agreements.clock(from, taken.clock, clock::unix());
+        }
+    }
+
+    fn on_probe(&self, from: NodeId, octets: Vec<u8>) {
+        self.heard.frozen.note_probe(clock::since_boot(), from);
+        self.heard.stand_ins.note(clock::since_boot(), from, &octets);
+        self.table.from_peer(FromPeer::Probe(from, octets));
+    }
+
+    fn on_hand_over(&self, from: NodeId, order: handover::Notice) {
+        match order {
+            handover::Notice::Stopping => self.heard.set_stopping(from, true),
+            handover::Notice::Drained => self.heard.drained.store(true, Relaxed),
+            handover::Notice::HandOver(order) => {
+                if self.heard.hand_overs.try_send(order).is_err() {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        from = from.get(),
+                        "too many pending handover requests; ignoring one"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Passes an anchored session's packet directly to the packet thread of its tunnel.
+    fn on_passed(&self, Passed { tunnel, packet }: Passed) {
+        let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
+        let entrance = self.heard.entrance.get();
+        let taken = tunnel
+            .zip(entrance)
+            .is_some_and(|(tunnel, entrance)| entrance.take(tunnel, &packet));
+        if !taken {
+            self.metrics.count(Counter::PassedDropped);
+        }
+    }
+
+    /// Sends a packet to the shard of its tunnel. An SCCRQ has no tunnel, so `spread` selects its shard.
+    fn deliver(&self, packet: Option<Inbound>, spread: usize) {
+        let shards = self.shards.len();
+        let taken = packet.is_some_and(|packet| {
+            let shard = relay_codec::tunnel_of(&packet)
+                .map_or(spread % shards, |tunnel: TunnelId| tunnel.shard(shards));
+            self.shards[shard].try_send(packet).is_ok()
+        });
+        if !taken {
+            self.metrics.count(Counter::RelaysDropped);
+        }
+    }
+}
+
+impl PeerEvents for Incoming {
+    fn on_frame(&self, from: NodeId, frame: Frame) {
+        match frame {
+            Frame::Raft(message) if replica::sender(&message) == Some(from) => {
+                self.table.from_peer(FromPeer::Raft(message));
+            }
+            Frame::Raft(_) => self.metrics.count(Counter::RaftForged),
+            Frame::Relay(relayed) => {
+                let spread = usize::from(relayed.from.port());
+                self.deliver(relay_codec::from_relay(relayed), spread);
+            }
+            Frame::Order(order) => self.on_order(from, &order),
+            Frame::Passed(passed) => self.on_passed(passed),
+            Frame::Probe(octets) => {
+                self.heard.probe_ways.by_stream(clock::since_boot(), from);
+                self.on_probe(from, octets);
+            }
+            Frame::Counters(report) => self.on_totals(from, &report),
+        }
+    }
+
+    fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
+        self.heard.probe_ways.by_datagram(clock::since_boot(), from);
+        self.on_probe(from, octets);
+    }
+
+    fn on_up(&self, node: NodeId, hello: Hello) {
+        self.seen().insert(node);
+        self.heard.came_up(node, hello.boot);
+        self.heard.counters.exchange.resynchronize(node);
+        self.heard.newcomer.store(true, Relaxed);
+        tracing::info!(
+            target: LOG_TARGET,
+            node = node.get(),
+            program = hello.program,
+            "connected to a member"
+        );
+        self.heard.agreements.hello(node, &hello);
+    }
+
+    fn on_superseded(&self, node: NodeId) {
+        self.table.from_peer(FromPeer::Superseded(node));
+    }
+
+    fn on_down(&self, node: NodeId, refused: bool) {
+        if refused {
+            self.heard
+                .counters
+                .exchange
+                .freshness
+                .note_exit(clock::since_boot(), node);
+            // Report an exit only for a member that was connected before.
+            if self.seen().remove(&node) {
+                self.table.from_peer(FromPeer::Gone(node));
+            }
+        } else {
+            tracing::info!(target: LOG_TARGET, node = node.get(), "disconnected from a member");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::config_consistency::Agreements;
+    use crate::table::thread::handle;
+
+    #[test]
+    fn the_end_of_a_session_is_understood_whatever_its_tunnel_is_called_and_nothing_else_is_taken_for_one() {
+        let metrics = Arc::new(Metrics::default());
+        let (table, _end) = handle::channel(NodeId::new(1), metrics.clone());
+        let (shard, mut delivered) = mpsc::channel(1);
+        let own = Agreement::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
+        let heard = Arc::new(Heard::new(Agreements::new(own, (1, 1))));
+        let incoming = Incoming::new(table, vec![shard], heard, metrics);
+        let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
+        for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {
+            told(relay_codec::disconnect_order(tunnel, None));
+            let ended = delivered.try_recv().ok();
+            assert_eq!(ended.as_ref().and_then(relay_codec::tunnel_of), Some(tunnel));
+        }
+        for user in ["a", "al", "bob", "anna"] {
+            told(call_history::encode_forget(user.as_bytes()));
+            assert!(delivered.try_recv().is_err(), "{user}");
+        }
+        let mut events = incoming
+            .table
+            .published()
+            .calls_over
+            .take()
+            .expect("not taken yet");
+        let forgotten = std::iter::from_fn(|| events.try_recv().ok());
+        let users = forgotten.filter_map(|event| match event {
+            Event::Forget(user, None) => String::from_utf8(user).ok(),
+            _ => None,
+        });
+        assert!(users.eq(["a", "al", "bob", "anna"]));
+    }
+}

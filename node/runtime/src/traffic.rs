@@ -1,0 +1,21 @@
+//! Per-session traffic counters, summed over processes and nodes. This module does no I/O, so the simulation
+//! uses the same code.
+//!
+//! Each node counts the packets that it forwards. A `tally` holds all nodes' counters of one session, and
+//! `reports` holds the tallies of all sessions. `exchange` synchronizes them between the members, and
+//! `counter_files` turns them into files.
+
+pub mod counter_files;
+pub mod exchange;
+mod file_format;
+pub mod freshness;
+pub mod reports;
+mod sums;
+pub mod tally;
+#[cfg(test)]
+mod tests;
+mod totals;
+
+pub use reports::Reports;
+pub use sums::{Sum, Sums};
+pub use totals::Totals;

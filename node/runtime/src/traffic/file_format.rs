@@ -1,0 +1,91 @@
+//! The lines of the counter files.
+//!
+//! ```text
+//! ID [NODE] TOTALS [GENERATION INCARNATION BASE COUNTED]... [GENERATION INCARNATION BASE]
+//! ```
+//!
+//! `TOTALS`, `BASE` and `COUNTED` are four numbers each. The last part's count is left out where it follows from the
+//! totals. The keeper and the previous release read only up to the totals, and write no parts.
+
+use std::fmt::{Display, Write as _};
+
+use holdfast_cluster::NodeId;
+
+use super::Totals;
+use super::counter_files::read_totals;
+use super::tally::{Incarnation, Part, total};
+
+/// Passes the words of each complete line to `read`. Returns whether the file is intact. A damaged line does
+/// not affect the others, because every line is a lower bound on its own.
+pub(super) fn read_each<'a>(
+    text: &'a str,
+    header: &str,
+    mut read: impl FnMut(&mut std::str::Split<'a, char>) -> Option<()>,
+) -> bool {
+    let mut lines = text.split_inclusive('\n').map(|line| line.strip_suffix('\n'));
+    lines.next() == Some(Some(header))
+        && lines
+            .filter(|line| line.and_then(|line| read(&mut line.split(' '))).is_none())
+            .count()
+            == 0
+}
+
+/// Writes the line for the parts of one node.
+pub(super) fn write(text: &mut String, key: impl Display, parts: &[Part]) {
+    append(text, key);
+    append_totals(text, total(parts));
+    for (at, part) in parts
+        .iter()
+        .enumerate()
+        .filter(|(_, part)| part.incarnation != Incarnation::UNKNOWN)
+    {
+        append(
+            text,
+            format_args!(" {} {}", part.incarnation.generation, part.incarnation.number),
+        );
+        append_totals(text, part.base);
+        if at + 1 < parts.len() {
+            append_totals(text, part.counted);
+        }
+    }
+    text.push('\n');
+}
+
+/// Parses the part of a line after the key.
+pub(super) fn read_parts<'a>(node: NodeId, words: impl Iterator<Item = &'a str>) -> Option<Vec<Part>> {
+    let (mut words, mut parts) = (words.peekable(), Vec::new());
+    let totals = read_totals(&mut words)?;
+    while let Some(generation) = words.next() {
+        let incarnation = Incarnation {
+            generation: generation.parse().ok()?,
+            number: words.next()?.parse().ok()?,
+        };
+        let base = read_totals(&mut words)?;
+        let counted = match words.peek() {
+            Some(_) => read_totals(&mut words)?,
+            None => totals.minus(total(&parts).highest(base)),
+        };
+        parts.push(Part {
+            node,
+            incarnation,
+            base,
+            counted,
+        });
+    }
+    parts.push(Part::at_least(node, totals));
+    (total(&parts) == totals).then_some(parts)
+}
+
+fn append_totals(text: &mut String, it: Totals) {
+    append(
+        text,
+        format_args!(
+            " {} {} {} {}",
+            it.rx_packets, it.rx_octets, it.tx_packets, it.tx_octets
+        ),
+    );
+}
+
+fn append(text: &mut String, words: impl Display) {
+    write!(text, "{words}").expect("writing to a String cannot fail");
+}

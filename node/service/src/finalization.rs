@@ -1,0 +1,25 @@
+//! Describes a pending finalization for `status`, `cluster status` and the console.
+
+use holdfast_management::api::PendingFinalization;
+
+use super::human;
+use super::why_summary::Clock;
+
+/// Returns one sentence each for the state, the deadline and the features that need finalization.
+pub fn lines(pending: &PendingFinalization, clock: Clock) -> Vec<String> {
+    let state = format!(
+        "not finalized, so a rollback is possible; \"holdfast cluster finalize\" raises the table version from {} to {}",
+        pending.table_version, pending.target_version
+    );
+    let deadline = match pending.deadline_unix_s.zip(pending.remaining_seconds) {
+        Some((at, left)) => format!(
+            "automatic finalization at {} (in {})",
+            clock.at(at),
+            human::duration(left)
+        ),
+        None => format!("no deadline for automatic finalization: {}", pending.reason),
+    };
+    let features = pending.waiting_features.join(", ");
+    let features = (!features.is_empty()).then(|| format!("unavailable until finalization: {features}"));
+    [state, deadline].into_iter().chain(features).collect()
+}

@@ -1,0 +1,114 @@
+//! Logic that the command line, the HTTP API and the console share on top of the node's [`Backend`]: the
+//! summary of `why`, sorting, paced disconnects, and number formatting.
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
+
+pub mod aggregates;
+pub mod csv;
+pub mod disconnect;
+pub mod finalization;
+pub mod human;
+pub mod session_details;
+pub mod top_sessions;
+pub mod why_summary;
+
+use holdfast_management::api::server::PAGE;
+use holdfast_management::api::{
+    ApiError, Backend, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, Target, TunnelInfo,
+};
+
+/// A node, either behind its control socket or in this process.
+#[allow(
+    async_fn_in_trait,
+    reason = "callers know the type, and so whether its futures are Send"
+)]
+pub trait Node {
+    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError>;
+
+    /// Calls `take` with each session of `user`, or with every session if `user` is `None`.
+    async fn each_session(
+        &mut self,
+        user: Option<&str>,
+        take: impl FnMut(SessionInfo),
+    ) -> Result<(), ApiError>;
+
+    /// Disconnects a session or a tunnel.
+    async fn end(&mut self, id: Target) -> Result<(), ApiError>;
+}
+
+/// The node in this process.
+#[derive(Debug)]
+pub struct Local<B>(pub std::sync::Arc<B>);
+
+impl<B: Backend> Node for Local<B> {
+    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
+        let (mut tunnels, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.0.tunnels(after, PAGE).await?;
+            tunnels.extend(page.items);
+            let Some(next) = page.after else {
+                return Ok(tunnels);
+            };
+            after = Some(next);
+        }
+    }
+
+    async fn each_session(
+        &mut self,
+        user: Option<&str>,
+        mut take: impl FnMut(SessionInfo),
+    ) -> Result<(), ApiError> {
+        let mut after = None;
+        loop {
+            let page = self.0.sessions(user, after, PAGE).await?;
+            page.items.into_iter().for_each(&mut take);
+            let Some(next) = page.after else { return Ok(()) };
+            after = Some(next);
+        }
+    }
+
+    async fn end(&mut self, id: Target) -> Result<(), ApiError> {
+        self.0.disconnect(id).await.map(drop)
+    }
+}
+
+/// The methods block, which is harmless in a command that does nothing else.
+impl Node for Client {
+    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
+        let mut tunnels = Vec::new();
+        ask(self, Request::Tunnels, |reply| {
+            if let Reply::Tunnel(tunnel) = reply {
+                tunnels.push(*tunnel);
+            }
+        })?;
+        Ok(tunnels)
+    }
+
+    async fn each_session(
+        &mut self,
+        user: Option<&str>,
+        mut take: impl FnMut(SessionInfo),
+    ) -> Result<(), ApiError> {
+        let user = user.map(str::to_owned);
+        ask(self, Request::Sessions { user }, |reply| {
+            if let Reply::Session(info) = reply {
+                take(*info);
+            }
+        })
+    }
+
+    async fn end(&mut self, id: Target) -> Result<(), ApiError> {
+        ask(self, Request::Disconnect { id }, drop)
+    }
+}
+
+fn ask(client: &mut Client, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
+    let asked = client.request(request, |reply| {
+        take(reply);
+        Ok(())
+    });
+    asked.map_err(|error| match error {
+        ClientError::Refused(error) => error,
+        error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
+    })
+}

@@ -1,0 +1,364 @@
+//! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
+
+use holdfast_management::api::{
+    Diagnosis, DropCount, LineLimit, ReportedKind, SessionAggregate, SessionInfo, TunnelIpsec, Unserved,
+};
+
+use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
+use crate::human;
+use crate::human::bit_rate;
+
+/// Older drops are listed, but do not explain a current complaint.
+const CURRENT_S: u64 = 600;
+/// A session has reached its rate limit if its traffic is at least this percentage of the limit.
+const AT_LIMIT_PERCENT: u64 = 90;
+/// The name under which a node reports the rules that RADIUS sent.
+const RADIUS_RULES: &str = "nas-filter-rule";
+
+/// One result of the diagnosis, for support staff.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The observation, as a full sentence.
+    pub text: String,
+    /// The location of the fault. Empty if the finding is not a fault.
+    pub fault: String,
+    /// The recommended action. May be empty.
+    pub remedy: String,
+}
+
+impl Finding {
+    pub fn fault(text: String, fault: &str, remedy: &str) -> Self {
+        Self {
+            text,
+            fault: fault.to_owned(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    /// Creates a finding that is not a fault, but prevents the summary "nothing is wrong".
+    pub fn caveat(text: String) -> Self {
+        Self::fault(text, "", "")
+    }
+}
+
+/// Returns the findings for the session of an Ethernet pseudowire.
+pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
+    let diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let mut findings = of_tunnels(session, &diagnosis);
+    findings.extend(at_rate_limit(session, &diagnosis));
+    findings.extend(diagnosis.dropped.iter().map(dropped));
+    findings.extend(missing_nodes(&diagnosis));
+    findings
+}
+
+/// Returns the findings for an online session, the most serious first.
+pub fn of(session: &SessionInfo) -> Vec<Finding> {
+    let diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let mut findings = of_tunnels(session, &diagnosis);
+    findings.extend(of_filters(session, &diagnosis));
+    findings.extend(at_rate_limit(session, &diagnosis));
+    findings.extend(diagnosis.dropped.iter().map(dropped));
+    findings.extend(match diagnosis.is_ipcp_down {
+        true => Some(Finding::fault(
+            "IPCP is not open, so the subscriber has IPv6 only and does not use the IPv4 address.".to_owned(),
+            drops::ROUTER,
+            "Check that IPv4 is enabled on the CPE; \"holdfast trace\" shows the negotiation.",
+        )),
+        false => without_dns(session),
+    });
+    if let (Some(1..), Some(0)) = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
+        let text = "Packets are sent to the subscriber, but none come back. If the line is down, the \
+            session ends when its LCP echoes time out.";
+        findings.push(Finding::caveat(text.to_owned()));
+    }
+    match session.kind() {
+        ReportedKind::Terminated | ReportedKind::Site => {}
+        ReportedKind::Switched => findings.push(Finding::caveat(format!(
+            "The session is switched to another LNS: {}. Only that LNS knows its address, account, filters and DNS servers.",
+            session.onward
+        ))),
+    }
+    match &session.diagnosis {
+        Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
+        None => findings.push(Finding::caveat(
+            "The node runs an older version that cannot diagnose sessions.".to_owned(),
+        )),
+    }
+    findings
+}
+
+fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
+    Finding::fault(
+        format!("Node {node} does not serve the session, because it cannot decode the stored {undecodable}."),
+        PROVIDER,
+        "Upgrade that node if another member runs a newer release. Otherwise disconnect the session.",
+    )
+}
+
+/// Reports nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge
+/// control messages.
+pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let first = match session.kind() {
+        ReportedKind::Terminated | ReportedKind::Switched => {
+            (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
+        }
+        ReportedKind::Site => (
+            format!("The remote site ({})", session.lac_address),
+            "the remote site",
+        ),
+    };
+    let next = (format!("The next LNS ({})", session.onward), "the next LNS");
+    let protected = [(&diagnosis.ipsec, &first), (&diagnosis.ipsec_to_next_lns, &next)];
+    let mut findings: Vec<_> = diagnosis.unserved.iter().map(unserved).collect();
+    findings.extend(
+        protected
+            .into_iter()
+            .filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?)),
+    );
+    let peers = [
+        (diagnosis.unacknowledged, first),
+        (diagnosis.unacknowledged_by_next_lns, next),
+    ];
+    let overdue = peers.into_iter().filter(|(count, _)| *count > 0);
+    let finding = |(count, (peer, fault)): (u32, (String, &str))| {
+        let messages = human::count(count.into(), "unacknowledged control message");
+        let text = format!(
+            "{peer} is not answering: its tunnel has {messages} and will be closed if this continues."
+        );
+        Finding::fault(
+            text,
+            fault,
+            "Check that this peer's address is reachable from the LNS, and contact the peer's operator.",
+        )
+    };
+    findings.extend(overdue.map(finding));
+    findings
+}
+
+fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<Finding> {
+    let (state, remedy) = match ipsec.mode.as_str() {
+        _ if !ipsec.is_missing => return None,
+        "required" => (
+            "has no IPsec SA",
+            "The client must set up IPsec again. \"swanctl --list-sas\" and strongSwan's log show the attempts, \
+             and \"holdfast status\" warns of an SA that cannot be used.",
+        ),
+        "routed" => (
+            "has no route through an IPsec interface",
+            "Check the IPsec tunnel with \"swanctl --list-sas\", and the route with \"ip route get\".",
+        ),
+        _ => (
+            "opened its tunnel with another IPsec setting than the one in force",
+            "Give all nodes the same ipsec settings. The peer must open a new tunnel.",
+        ),
+    };
+    let text = format!("{peer} {state}, so Holdfast sends it nothing.");
+    Some(Finding::fault(text, "IPsec", remedy))
+}
+
+pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
+    let text = |node| {
+        format!(
+            "Node {node} did not answer (it is down, busy or runs an older version), so its data is missing \
+             from this report."
+        )
+    };
+    diagnosis.missing_nodes.iter().map(text).map(Finding::caveat)
+}
+
+fn of_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let policy = match session.policy.as_str() {
+        "" => String::new(),
+        policy => format!(" because of the policy {policy}"),
+    };
+    if !diagnosis.unknown_filter.is_empty() {
+        let text = format!(
+            "All traffic is blocked: the configuration has no filter {}.",
+            diagnosis.unknown_filter
+        );
+        return vec![Finding::fault(
+            text,
+            PROVIDER,
+            "Add the [[filter]] section and reload the configuration.",
+        )];
+    }
+    let garden = |filter: &str, does: &str| {
+        let filter = match filter {
+            RADIUS_RULES => "the filter that RADIUS sent".to_owned(),
+            name => format!("the filter {name}"),
+        };
+        let text = format!("The session is in a walled garden{policy}: {filter} {does}.");
+        Finding::fault(
+            text,
+            ACCOUNT,
+            "If the subscriber should have full access, check the account for a block or an unpaid bill.",
+        )
+    };
+    let portals = diagnosis
+        .portals
+        .iter()
+        .map(|name| garden(name, "redirects web requests to a portal"));
+    let closed = diagnosis
+        .denying_by_default
+        .iter()
+        .map(|name| garden(name, "denies everything that it does not permit"));
+    let mut findings: Vec<Finding> = portals.chain(closed).collect();
+    let rules = Some(session.filter_rules.len() as u64).filter(|rules| *rules > 0);
+    let rules = rules.map(|rules| format!("{} from RADIUS", human::count(rules, "rule")));
+    let all: Vec<String> = session.filters.iter().cloned().chain(rules).collect();
+    if all.len() > findings.len() {
+        findings.push(Finding::caveat(format!(
+            "Filters apply{policy}: {}.",
+            all.join(", ")
+        )));
+    }
+    findings
+}
+
+fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let has_drops = |reason: &str| {
+        diagnosis
+            .dropped
+            .iter()
+            .any(|count| count.reason == reason && is_current(count))
+    };
+    let down = (session.rate_down_bits_per_second, session.tx_rate_bits_per_second);
+    let up = (session.rate_up_bits_per_second, session.rx_rate_bits_per_second);
+    let directions = [
+        (
+            "downstream",
+            down,
+            &session.line_limit_down,
+            diagnosis.is_shaped || has_drops("rate_down"),
+        ),
+        ("upstream", up, &session.line_limit_up, has_drops("rate_up")),
+    ];
+    let mut findings = Vec::new();
+    for (direction, (limit, now), line, is_held) in directions {
+        let share_of = |aggregate: &SessionAggregate| match direction {
+            "upstream" => aggregate.share_up_bits_per_second,
+            _ => aggregate.share_down_bits_per_second,
+        };
+        let shares = session
+            .aggregates
+            .iter()
+            .filter_map(|aggregate| Some((share_of(aggregate)?, &aggregate.name)));
+        let share = shares.min().filter(|(share, _)| limit == 0 || *share < limit);
+        let lowest = share.map_or(limit, |(share, _)| share);
+        let is_near =
+            now.is_some_and(|now| now.saturating_mul(100) >= lowest.saturating_mul(AT_LIMIT_PERCENT));
+        match share {
+            Some((share, name)) => findings.push(aggregate_full(direction, name, share, is_held || is_near)),
+            None if limit > 0 && (is_held || is_near) => {
+                findings.push(limit_reached(direction, limit, line.as_ref()))
+            }
+            None => {}
+        }
+        if line.as_ref().is_some_and(|line| line.speed_bits_per_second == 0) {
+            findings.push(Finding::caveat(format!(
+                "The LAC has not reported the line's {direction} speed, so the rate limit cannot follow it."
+            )));
+        }
+    }
+    findings
+}
+
+fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> Finding {
+    let (full, share) = (
+        format!("The aggregate {name} is full {direction}"),
+        bit_rate(share),
+    );
+    match is_held {
+        true => Finding::fault(
+            format!("{full}, and limits the session to {share}."),
+            "the aggregate rate",
+            "Raise the rate of the [[aggregate]], or the weight of the session's policy.",
+        ),
+        false => Finding::caveat(format!(
+            "{full}. The session is using less than its share of {share}."
+        )),
+    }
+}
+
+fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Finding {
+    let text = format!(
+        "The session has reached its {direction} rate limit of {}",
+        bit_rate(limit)
+    );
+    match line.filter(|line| line.speed_bits_per_second > 0 && line.fixed_bits_per_second != limit) {
+        Some(line) => Finding::fault(
+            format!(
+                "{text}, which is {} % of the line's speed of {}, less the overhead.",
+                line.percent,
+                bit_rate(line.speed_bits_per_second)
+            ),
+            "the speed of the access line",
+            "Check what is using the bandwidth. If the line should be faster, ask the carrier about its sync rate.",
+        ),
+        None => Finding::fault(text + ".", RATE_LIMIT, AT_RATE_LIMIT),
+    }
+}
+
+fn is_current(count: &DropCount) -> bool {
+    count.last_seconds_ago.is_some_and(|seconds| seconds <= CURRENT_S)
+}
+
+fn dropped(count: &DropCount) -> Finding {
+    let (text, meaning) = (
+        format!("{}.", drops::text(count)),
+        drops::meaning(drops::reason(count)),
+    );
+    match is_current(count) {
+        true => Finding::fault(text, meaning.fault, meaning.remedy),
+        false => Finding::caveat(text),
+    }
+}
+
+/// Reports a subscriber that got no DNS server. Sites have their own DNS servers, and switched sessions get
+/// them from the next LNS, so both are exempt.
+fn without_dns(session: &SessionInfo) -> Option<Finding> {
+    let expects_dns = match session.kind() {
+        ReportedKind::Terminated => session.diagnosis.is_some(),
+        ReportedKind::Switched | ReportedKind::Site => false,
+    };
+    (expects_dns && session.dns_servers.is_empty()).then(|| {
+        let text = "The subscriber was given no DNS server, so names resolve only if one is configured in \
+            the CPE.";
+        Finding::fault(
+            text.to_owned(),
+            PROVIDER,
+            "Set [ppp] dns or send DNS servers from RADIUS, then let the subscriber reconnect.",
+        )
+    })
+}
+
+/// Returns the description of a call setup phase, and the likely location of the fault if a call is stuck in
+/// it.
+pub fn phase(key: &str) -> (&'static str, &'static str) {
+    match key {
+        "wait_connect" => (
+            "L2TP call setup, waiting for the LAC to connect the call (ICCN)",
+            CARRIER,
+        ),
+        "lcp" => (
+            "LCP, waiting for the CPE to negotiate the link",
+            "router, line or carrier",
+        ),
+        "authentication" => (
+            "authentication, waiting for the user name and password",
+            drops::ROUTER,
+        ),
+        "held" => (
+            "authentication, delayed because the line redials often or still has a session",
+            drops::ROUTER,
+        ),
+        "radius" => ("authentication, waiting for RADIUS", PROVIDER),
+        "ncp" => (
+            "IPCP or IPV6CP, authenticated and waiting for the CPE to accept its address",
+            drops::ROUTER,
+        ),
+        "switching" => ("tunnel switching, waiting for the next LNS", "the next LNS"),
+        "terminating" => ("terminating", ""),
+        _ => ("unknown", ""),
+    }
+}

@@ -1,0 +1,50 @@
+//! The summary of `holdfast why` for an Ethernet pseudowire.
+
+use holdfast_management::api::{EthernetInfo, WhyReport};
+
+use super::drops::PEER;
+use super::findings::{self, Finding};
+use super::{Clock, Story, hindrances, quoted};
+
+pub fn tell(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story {
+    let name = quoted(&wire.name);
+    let mut findings: Vec<Finding> = hindrances(report).collect();
+    if !wire.is_up() {
+        let place = if wire.reason.contains(&wire.trunk) {
+            "the trunk"
+        } else {
+            PEER
+        };
+        return Story::new(
+            format!("Pseudowire {name} is down: {}.", wire.reason),
+            findings,
+            place,
+        );
+    }
+    for session in &report.sessions {
+        findings.extend(findings::of_pseudowire(session));
+    }
+    if wire.rx_frames == 0 {
+        let remedy =
+            "Check that the peer sends, and that both ends have the same Session IDs, cookies and sublayer.";
+        findings.push(Finding::fault(
+            "No frame has arrived from the peer.".to_owned(),
+            PEER,
+            remedy,
+        ));
+    }
+    if wire.tx_frames == 0 {
+        let remedy = "Check that the switch carries this VLAN to every node.";
+        findings.push(Finding::fault(
+            "No frame has arrived from the trunk.".to_owned(),
+            "the trunk",
+            remedy,
+        ));
+    }
+    let since = clock.since(report.now_unix_s.saturating_sub(wire.age_seconds));
+    Story::new(
+        format!("Pseudowire {name} has been up since {since}."),
+        findings,
+        "nothing is wrong with the pseudowire",
+    )
+}

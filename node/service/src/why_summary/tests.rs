@@ -1,0 +1,324 @@
+//! Tests of the summary that `holdfast why` prints.
+
+use holdfast_management::api::{Diagnosis, DropCount, Problem};
+
+use super::*;
+
+const NOW: u64 = 1_800_000_000;
+
+fn call(minutes_ago: u64, side: &str, cause: &str) -> PastCall {
+    PastCall {
+        over_unix_s: NOW - minutes_ago * 60,
+        online_seconds: Some(600),
+        user: "ada".to_owned(),
+        calling_number: "030123".to_owned(),
+        lac: "bng-7".to_owned(),
+        why: cause.to_owned(),
+        cause: cause.to_owned(),
+        side: side.to_owned(),
+        side_text: format!("side {side}"),
+        remedy: "Do it.".to_owned(),
+        ..PastCall::default()
+    }
+}
+
+fn told(change: impl FnOnce(&mut WhyReport)) -> Story {
+    let mut report = WhyReport {
+        now_unix_s: NOW,
+        together: 1,
+        ..WhyReport::default()
+    };
+    change(&mut report);
+    report.sessions_total = report.sessions.len() as u64;
+    tell(
+        "ada",
+        &report,
+        Clock {
+            now_unix_s: NOW,
+            offset: UtcOffset::UTC,
+        },
+    )
+}
+
+fn healthy() -> SessionInfo {
+    SessionInfo {
+        user: "ada".to_owned(),
+        state: "open".to_owned(),
+        address: Some("100.64.0.9".to_owned()),
+        connected_seconds: Some(3_600),
+        dns_servers: vec!["192.0.2.53".to_owned()],
+        diagnosis: Some(Diagnosis::default()),
+        ..SessionInfo::default()
+    }
+}
+
+fn of_changed(change: impl FnOnce(&mut SessionInfo, &mut Diagnosis)) -> Story {
+    let (mut session, mut diagnosis) = (healthy(), Diagnosis::default());
+    change(&mut session, &mut diagnosis);
+    session.diagnosis = Some(diagnosis);
+    told(|report| report.sessions = vec![session])
+}
+
+fn dropped(reason: &str, seconds_ago: u64) -> Vec<DropCount> {
+    vec![DropCount {
+        reason: reason.to_owned(),
+        packets: 7,
+        last_seconds_ago: Some(seconds_ago),
+    }]
+}
+
+#[track_caller]
+fn assert_says(story: &Story, fault: &str, note: &str) {
+    assert!(
+        story.fault.contains(fault) && story.notes.join("\n").contains(note),
+        "{story:?}"
+    );
+}
+
+#[test]
+fn nothing_is_wrong_only_with_a_healthy_session() {
+    let story = of_changed(|_, _| {});
+    assert_eq!(
+        story.headline,
+        "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9."
+    );
+    assert!(story.fault.starts_with("nothing is wrong") && story.notes.is_empty());
+
+    let story = of_changed(|_, found| found.portals = vec!["unpaid".to_owned()]);
+    assert_says(&story, "account", "walled garden: the filter unpaid redirects");
+    let story = of_changed(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
+    assert_says(
+        &story,
+        "account",
+        "walled garden: the filter that RADIUS sent denies",
+    );
+    let story = of_changed(|_, found| found.unknown_filter = "gone".to_owned());
+    assert_says(&story, "the provider's network", "no filter gone");
+    let story = of_changed(|_, found| found.dropped = dropped("source_address", 3));
+    assert_says(&story, "router", "7 packets dropped by the source address check");
+    let story = of_changed(|session, _| session.dns_servers.clear());
+    assert_says(&story, "the provider's network", "no DNS server");
+    let story = of_changed(|_, found| found.is_ipcp_down = true);
+    assert_says(&story, "router", "IPCP is not open");
+    let story = of_changed(|_, found| found.unacknowledged = 2);
+    assert_says(&story, "the carrier", "2 unacknowledged control messages");
+    let story = of_changed(|session, _| {
+        (session.rate_down_bits_per_second, session.tx_rate_bits_per_second) = (1_000_000, Some(950_000))
+    });
+    assert_says(&story, "rate limit", "downstream rate limit of 1 Mbit/s");
+    let story = of_changed(|session, found| {
+        (session.rate_up_bits_per_second, found.dropped) = (64_000, dropped("rate_up", 0))
+    });
+    assert_says(&story, "rate limit", "upstream rate limit of 64 kbit/s");
+}
+
+#[test]
+fn the_lowest_of_the_rate_limit_and_the_shares_is_blamed() {
+    let story = |limit, is_shaped| {
+        of_changed(|session, found| {
+            let aggregate = |(name, share): (&str, _)| holdfast_management::api::SessionAggregate {
+                name: name.to_owned(),
+                share_down_bits_per_second: share,
+                ..Default::default()
+            };
+            session.aggregates = [
+                ("all", None),
+                ("carrier", Some(9_000_000)),
+                ("shop", Some(5_000_000)),
+            ]
+            .map(aggregate)
+            .into();
+            (session.rate_down_bits_per_second, found.is_shaped) = (limit, is_shaped);
+        })
+    };
+    assert_says(
+        &story(0, true),
+        "aggregate rate",
+        "shop is full downstream, and limits the session to 5 Mbit/s",
+    );
+    assert_says(
+        &story(8_000_000, false),
+        "no current fault",
+        "less than its share of 5 Mbit/s",
+    );
+    assert_says(&story(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
+}
+
+#[test]
+fn what_is_old_harmless_or_unknown_is_mentioned_but_not_blamed() {
+    let story = of_changed(|_, found| found.dropped = dropped("too_big", 7_200));
+    assert_says(&story, "no current fault", "most recently about 2h 00m ago");
+    let story = of_changed(|_, found| found.dropped = dropped("ipv6_link_scope", 0));
+    assert_says(&story, "no current fault", "normal");
+    let story = of_changed(|session, _| session.filters = vec!["no-smtp".to_owned()]);
+    assert_says(&story, "no current fault", "Filters apply: no-smtp");
+    let story = of_changed(|_, found| found.missing_nodes = vec![3]);
+    assert_says(&story, "no current fault", "Node 3 did not answer");
+    let story = of_changed(|session, _| {
+        (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) = (Some(9_000), Some(0))
+    });
+    assert_says(&story, "no current fault", "none come back");
+}
+
+#[test]
+fn switched_sessions_and_sites_need_no_dns_server_from_us() {
+    let story =
+        of_changed(|session, _| (session.onward, session.dns_servers) = ("shops".to_owned(), Vec::new()));
+    assert_says(&story, "no current fault", "switched to another LNS: shops");
+    let story = of_changed(|session, found| {
+        (session.onward, found.unacknowledged_by_next_lns) = ("shops".to_owned(), 1)
+    });
+    assert_says(&story, "the next LNS", "1 unacknowledged control message");
+    let story = of_changed(|session, _| (session.site, session.dns_servers) = ("hq".to_owned(), Vec::new()));
+    assert!(
+        story.headline.starts_with("Site hq has been online") && story.notes.is_empty(),
+        "{story:?}"
+    );
+    let site = SiteInfo {
+        name: "hq".to_owned(),
+        state: "down".to_owned(),
+        last_end: "no answer".to_owned(),
+        ..SiteInfo::default()
+    };
+    assert_says(
+        &told(|report| report.site = Some(site)),
+        "the remote site",
+        "no answer",
+    );
+}
+
+#[test]
+fn a_sick_node_and_repeated_disconnects_are_faults_of_a_session_that_is_online() {
+    let story = told(|report| {
+        report.sessions = vec![healthy()];
+        report.hindrances = vec!["this node has no route to the core".to_owned()];
+    });
+    assert_says(&story, "the provider's network", "no route to the core");
+    let story = told(|report| {
+        report.sessions = vec![healthy()];
+        report.past = (1..=4)
+            .map(|hour| call(hour * 60, "line", "the line was lost"))
+            .collect();
+    });
+    assert_says(&story, "side line", "disconnected 4 times in the last 24 hours");
+}
+
+#[test]
+fn every_session_of_a_user_is_examined() {
+    let second = SessionInfo {
+        session_id: 2,
+        dns_servers: Vec::new(),
+        ..healthy()
+    };
+    let story = told(|report| report.sessions = vec![healthy(), second]);
+    assert_says(
+        &story,
+        "the provider's network",
+        "Session 0/2: The subscriber was given no DNS server",
+    );
+}
+
+#[test]
+fn several_subscribers_are_announced_first_and_listed() {
+    let story = told(|report| {
+        let online = Subscriber {
+            user: "ada@a".to_owned(),
+            state: "online".to_owned(),
+            ..Subscriber::default()
+        };
+        let past = Subscriber {
+            user: "ada@b".to_owned(),
+            over_unix_s: Some(NOW),
+            cause: "wrong password".to_owned(),
+            ..Subscriber::default()
+        };
+        (report.subscribers, report.subscribers_total) = (vec![online, past], 3);
+        report.sessions = vec![healthy()];
+    });
+    assert_eq!(story.headline, "3 subscribers match \"ada\":");
+    assert_eq!(
+        story.notes,
+        [
+            "  ada@a is online",
+            "  ada@b is offline, last call ended at 08:00: wrong password",
+            "  and 1 more"
+        ]
+    );
+    assert!(story.fault.starts_with("not known yet"));
+}
+
+#[test]
+fn a_call_that_is_negotiating_is_shown_with_its_phase() {
+    let connecting = |phase: &str, age_seconds, problem| {
+        of_changed(|session, found| {
+            (session.state, session.age_seconds) = ("negotiating".to_owned(), age_seconds);
+            (found.phase, found.problem) = (phase.to_owned(), problem);
+        })
+    };
+    let story = connecting("lcp", 1, None);
+    assert!(
+        story.headline.contains("phase: LCP") && story.fault.starts_with("not known"),
+        "{story:?}"
+    );
+    assert_eq!(connecting("ncp", 9, None).fault, "the subscriber's router");
+    let problem = Problem {
+        cause: "discarded".to_owned(),
+        side_text: "RADIUS".to_owned(),
+        ..Problem::default()
+    };
+    assert_says(
+        &connecting("radius", 1, Some(problem)),
+        "RADIUS",
+        "Problem so far: discarded",
+    );
+}
+
+#[test]
+fn a_router_that_is_off_is_recognised_by_the_lack_of_calls() {
+    let story = told(|report| report.past = vec![call(60, "router", "the router hung up")]);
+    assert_eq!(
+        story.headline,
+        "No call from ada since 07:00 (1h 00m ago), when the last session ended: the router hung up."
+    );
+    assert_eq!(story.fault, "router, line or carrier");
+    let story = told(|report| report.past = vec![call(1, "router", "the router hung up")]);
+    assert!(
+        story.headline.starts_with("ada has been offline since 07:59"),
+        "{story:?}"
+    );
+    let story = told(|report| {
+        report.past = vec![call(60, "line", "the line was lost")];
+        report.unnamed_call = Some(call(2, "router", "no PPP"));
+    });
+    assert!(!story.headline.contains("No call"), "{story:?}");
+    assert_says(&story, "side router", "A later call from the same line");
+}
+
+#[test]
+fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
+    let story = told(|report| {
+        report.past = vec![call(5, "line", "the carrier lost the line")];
+        report.together = 212;
+    });
+    assert!(
+        story
+            .headline
+            .starts_with("ada is offline: 212 lines of LAC bng-7 went down"),
+        "{story:?}"
+    );
+    assert_eq!(story.fault, "the carrier");
+}
+
+#[test]
+fn another_day_is_named() {
+    let clock = Clock {
+        now_unix_s: NOW,
+        offset: UtcOffset::from_hms(2, 0, 0).expect("an offset"),
+    };
+    assert_eq!(clock.at(NOW), "10:00");
+    assert_eq!(clock.at(NOW - 11 * 3_600), "2027-01-14 23:00");
+    assert_eq!(
+        [1, 2, 3, 11, 22].map(ordinal),
+        ["1st", "2nd", "3rd", "11th", "22nd"]
+    );
+}

@@ -1,0 +1,87 @@
+//! Aggregate rate limits: assigns sessions to their aggregates, and runs the thread that adjusts each
+//! aggregate's level (the rate that a session gets per unit of weight). `docs/design/shaping.md` explains the
+//! design.
+
+mod control_thread;
+mod level_controller;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_protocol::SessionIds;
+
+pub use self::control_thread::{Thread, start};
+use holdfast_config::Config;
+use holdfast_runtime::table::Common;
+use holdfast_runtime::table::indexes::aggregates::is_policed;
+use holdfast_runtime::table::indexes::directory::Directory;
+
+/// How often to check whether the configuration has been reloaded.
+const LOOK: Duration = Duration::from_millis(100);
+/// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
+const BATCH: usize = 500;
+
+/// Reassigns sessions to aggregates after each configuration reload. Never returns, so spawn it as a task.
+pub async fn regroup_after_reloads(common: Common) {
+    // The first iteration covers a reload that happened before this task started.
+    let mut followed: Option<Arc<Config>> = None;
+    loop {
+        let config = common.config.load_full();
+        let is_same = followed.as_ref().is_some_and(|before| {
+            Arc::ptr_eq(before, &config)
+                || (before.aggregates == config.aggregates
+                    && before.policies == config.policies
+                    && before.probes_any_line() == config.probes_any_line())
+        });
+        if is_same || regroup(&common, config.clone()).await.is_some() {
+            followed = Some(config);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Applies `config` to the sessions that it affects. Returns `None` if the table's thread was too busy.
+async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
+    // Barrier: after this request, the table's thread no longer uses an older configuration.
+    common.table.ask(|_| ()).await?;
+    let directory = common.directory.clone();
+    let moved = tokio::task::spawn_blocking(move || misplaced(&directory, &config))
+        .await
+        .ok()?;
+    for batch in moved.chunks(BATCH) {
+        common.table.regroup(batch.to_vec()).then_some(())?;
+        common.table.ask(|_| ()).await?;
+    }
+    Some(())
+}
+
+/// Returns the sessions whose aggregates, weight, rate mode or probing differ from what `config` specifies.
+fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
+    let mut lacs = HashMap::new();
+    directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
+    // Matching takes too long to be done while a part of the directory is locked.
+    let mut sessions = Vec::new();
+    let is_configured =
+        !config.aggregates.is_empty() || config.policies.iter().any(|policy| policy.polices());
+    let is_probed = config.probes_any_line();
+    directory.for_each_session(|ids, facts| {
+        if is_configured || !facts.membership.is_empty() || facts.is_policed || facts.is_probed != is_probed {
+            sessions.push((
+                ids,
+                facts.row.clone(),
+                (facts.membership, facts.is_policed, facts.is_probed),
+            ));
+        }
+    });
+    sessions.retain(|((tunnel, _), row, known)| {
+        lacs.get(tunnel).is_some_and(|lac| {
+            (
+                directory.aggregates().membership(config, lac, row),
+                is_policed(config, row),
+                is_probed,
+            ) != *known
+        })
+    });
+    sessions.into_iter().map(|(ids, ..)| ids).collect()
+}

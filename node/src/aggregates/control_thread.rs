@@ -1,0 +1,258 @@
+//! The thread that measures the traffic of each aggregate, exchanges the measurements with the other members,
+//! and sets the levels.
+//!
+//! This work has a dedicated thread because traffic exceeds the rate limit if a level is set late.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::NodeId;
+use holdfast_config::AggregateConfig;
+use holdfast_dataplane::rate::{AGGREGATES_MAX, Carried, Direction, FastAggregates};
+use holdfast_management::api::{AggregateStatus, AggregateUse};
+use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::table::Common;
+
+use super::level_controller::{Governor, Load, Others};
+
+/// The time between two adjustments.
+const STEP: Duration = Duration::from_millis(25);
+/// The time between two steps while no aggregate is configured.
+const IDLE_STEP: Duration = Duration::from_millis(100);
+/// A live member's report is used for this long after it arrives.
+const REPORT_LIFE: Duration = Duration::from_secs(1);
+
+/// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
+type Report = HashMap<String, [Load; 2]>;
+
+/// The arrival time of a report, and the encoded report.
+type Arrived = (Instant, Arc<[u8]>);
+
+/// The last report of each member.
+#[derive(Debug, Default)]
+struct Heard(Mutex<BTreeMap<NodeId, Arrived>>);
+
+impl Listener for Heard {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let mut heard = self.0.lock().expect("nothing panics with the reports locked");
+        heard.insert(from, (Instant::now(), message.into()));
+    }
+}
+
+/// One direction of an aggregate.
+#[derive(Debug)]
+struct Side {
+    governor: Governor,
+    bytes: u64,
+}
+
+struct Control {
+    common: Common,
+    heard: Arc<Heard>,
+    fast: Option<FastAggregates>,
+    /// The state of both directions, keyed by the aggregate's name and number.
+    sides: HashMap<(String, u8), [Side; 2]>,
+    /// The byte counters at the last step, indexed by aggregate number.
+    carried: Vec<[Carried; 2]>,
+}
+
+/// Handle of the control thread. Dropping the handle stops the thread.
+#[derive(Debug)]
+pub struct Thread {
+    _keep: mpsc::Sender<()>,
+}
+
+/// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
+pub fn start(common: Common) -> Thread {
+    let (keep, kept) = mpsc::channel();
+    let heard = Arc::<Heard>::default();
+    if let Some(members) = &common.members {
+        members.topics().listen(Topic::Aggregates, heard.clone());
+    }
+    let mut control = Control {
+        common,
+        heard,
+        fast: None,
+        sides: HashMap::new(),
+        carried: vec![Default::default(); AGGREGATES_MAX + 1],
+    };
+    let run = move || {
+        let mut last = Instant::now();
+        control.step(STEP);
+        loop {
+            let pause = if control.sides.is_empty() { IDLE_STEP } else { STEP };
+            if kept.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            control.step(std::mem::replace(&mut last, Instant::now()).elapsed());
+        }
+    };
+    let spawned = std::thread::Builder::new()
+        .name("aggregates".to_owned())
+        .spawn(run);
+    spawned.expect("a starting node can create threads");
+    Thread { _keep: keep }
+}
+
+impl Control {
+    fn step(&mut self, elapsed: Duration) {
+        let config = self.common.config.load_full();
+        if config.aggregates.is_empty() && self.sides.is_empty() {
+            return;
+        }
+        self.fast = self.fast.or_else(|| self.common.dataplane.fast()?.aggregates());
+        let (others, directory) = (self.others(), self.common.directory.clone());
+        let number_of = |aggregate: &AggregateConfig| directory.aggregates().number(&config, &aggregate.name);
+        let keys = Vec::from_iter(
+            config
+                .aggregates
+                .iter()
+                .map(|aggregate| (aggregate.name.clone(), number_of(aggregate))),
+        );
+        let mut before = std::mem::take(&mut self.sides);
+        let kept = Vec::from_iter(keys.iter().map(|key| before.remove(key)));
+        // Sessions keep the number of a removed aggregate until they are regrouped.
+        for ((_, number), _) in before {
+            Direction::BOTH
+                .into_iter()
+                .for_each(|direction| self.set(number, direction, 0, 0));
+        }
+        let (mut report, mut status) = (Report::new(), Vec::new());
+        for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
+            let mut sides = sides.unwrap_or_else(|| self.begin(number, config.members.len()));
+            let loads = Direction::BOTH.map(|direction| {
+                let others = others.as_ref().map_or(Others::CutOff, |reports| {
+                    let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
+                    Others::Heard(
+                        loads.map(|loads| loads[direction as usize]).sum(),
+                        reports.len() + 1,
+                    )
+                });
+                self.adjust(
+                    (number, aggregate),
+                    direction,
+                    &mut sides[direction as usize],
+                    elapsed,
+                    others,
+                )
+            });
+            if loads.iter().any(|load| load.used > 0.0) {
+                report.insert(aggregate.name.clone(), loads);
+            }
+            status.push((number, status_of(aggregate, &sides, others.is_none())));
+            self.sides.insert((name, number), sides);
+        }
+        directory.aggregates().publish(status);
+        if let Some(members) = &self.common.members {
+            let report = serde_json::to_vec(&report).expect("a report is plain data");
+            members.peers().order_all(&Topic::Aggregates.encode(&report));
+        }
+    }
+
+    /// Returns the initial state of a new aggregate in a cluster with `nodes` members.
+    fn begin(&mut self, number: u8, nodes: usize) -> [Side; 2] {
+        Direction::BOTH.map(|direction| {
+            // Discard the bytes that an earlier aggregate with this number has counted.
+            self.take_carried(number, direction);
+            Side {
+                governor: Governor::new(nodes),
+                bytes: 0,
+            }
+        })
+    }
+
+    /// Sets the new level for one direction of an aggregate, and returns this node's load.
+    fn adjust(
+        &mut self,
+        (number, aggregate): (u8, &AggregateConfig),
+        direction: Direction,
+        side: &mut Side,
+        elapsed: Duration,
+        others: Others,
+    ) -> Load {
+        let Carried { all, held } = self.take_carried(number, direction);
+        side.bytes += all;
+        let (own, rate) = (
+            side.governor.load(elapsed, all, held),
+            [aggregate.rate_up, aggregate.rate_down][direction as usize],
+        );
+        self.set(
+            number,
+            direction,
+            side.governor.step(elapsed, rate, own, others),
+            aggregate.overhead,
+        );
+        own
+    }
+
+    /// Returns the bytes that the slow path and the fast path have forwarded since the last call.
+    fn take_carried(&mut self, number: u8, direction: Direction) -> Carried {
+        let mut now = self
+            .common
+            .directory
+            .aggregates()
+            .packets
+            .carried(number, direction);
+        now.all = now
+            .all
+            .wrapping_add(self.fast.map_or(0, |fast| fast.carried(number, direction)));
+        let before = std::mem::replace(&mut self.carried[usize::from(number)][direction as usize], now);
+        Carried {
+            all: now.all.wrapping_sub(before.all),
+            held: now.held.wrapping_sub(before.held),
+        }
+    }
+
+    fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
+        self.common
+            .directory
+            .aggregates()
+            .packets
+            .set(number, direction, level, overhead);
+        if let Some(fast) = self.fast {
+            fast.set(number, direction, level, overhead);
+        }
+    }
+
+    /// Returns the reports of the other live members, or `None` if this node cannot reach a majority.
+    fn others(&self) -> Option<Vec<Report>> {
+        let Some(members) = &self.common.members else {
+            return Some(Vec::new());
+        };
+        let voters = &members.group().voters;
+        if 2 * voters.iter().filter(|node| members.is_alive(**node)).count() <= voters.len() {
+            return None;
+        }
+        let heard = self
+            .heard
+            .0
+            .lock()
+            .expect("nothing panics with the reports locked")
+            .clone();
+        let current = heard
+            .iter()
+            .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_LIFE);
+        Some(
+            current
+                .filter_map(|(_, (_, report))| serde_json::from_slice(report).ok())
+                .collect(),
+        )
+    }
+}
+
+fn status_of(aggregate: &AggregateConfig, sides: &[Side; 2], is_cut_off: bool) -> AggregateStatus {
+    let [up, down] = sides.each_ref().map(|side| AggregateUse {
+        limit_bits_per_second: side.governor.limit(),
+        used_bits_per_second: side.governor.used(),
+        share_bits_per_second: side.governor.share(),
+        node_bytes: side.bytes,
+    });
+    AggregateStatus {
+        name: aggregate.name.clone(),
+        down,
+        up,
+        is_cut_off,
+    }
+}

@@ -1,0 +1,50 @@
+//! `holdfast cluster finalize`, and the lines about a pending finalization in the status commands.
+
+use holdfast_io::clock;
+use holdfast_management::api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};
+use holdfast_service::finalization;
+use holdfast_service::why_summary::Clock;
+
+use crate::cli::output::{self, Output};
+use crate::cli::query::{ask, unexpected};
+use crate::cli::{CliError, NodeArgs};
+
+/// Finalizes the upgrade and prints the result.
+pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+    let done = match ask(node, Request::Finalize) {
+        Ok(Reply::Finalized(done)) => done,
+        Ok(_) => return Err(unexpected()),
+        Err(CliError::Client(ClientError::Refused(error))) if error.code == ErrorCode::BadRequest => {
+            let text =
+                "the upgrade was not finalized: this node still runs an older release; restart it first";
+            return Err(CliError::Failure(text.into()));
+        }
+        Err(error) => return Err(error),
+    };
+    if json {
+        return output::print_json(&done);
+    }
+    let (previous, version) = (done.previous_version, done.table_version);
+    if previous == version {
+        return output::print(format!(
+            "Nothing to finalize: the session table already has version {version}."
+        ));
+    }
+    let features = match done.features.join(", ") {
+        names if names.is_empty() => names,
+        names => format!("\nNow available: {names}."),
+    };
+    output::print(format!(
+        "The upgrade is finalized: the table version rose from {previous} to {version}. A rollback is no longer possible.{features}"
+    ))
+}
+
+/// Prints the state of a pending finalization, or nothing if the upgrade is finalized.
+pub fn print_pending(pending: Option<&PendingFinalization>, output: &mut Output) -> Result<(), CliError> {
+    let Some(pending) = pending else { return Ok(()) };
+    let mut label = "upgrade";
+    for line in finalization::lines(pending, Clock::local(clock::unix().as_secs())) {
+        output.line(format_args!("{:<11}{line}", std::mem::take(&mut label)))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! The subcommands that generate, import or check configuration files.
+
+pub(super) mod account;
+pub(super) mod anycast;
+pub(super) mod check;
+pub(super) mod file_ownership;
+pub(super) mod import;
+pub(super) mod init;
+pub(super) mod ipsec;
+pub(super) mod mtu_check;

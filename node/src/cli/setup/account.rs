@@ -1,0 +1,115 @@
+//! `holdfast account`: prints an `[[account]]` section with the hash of a new password or token.
+
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+use holdfast_config::Role;
+use holdfast_telemetry::names;
+use holdfast_web::credentials;
+
+use super::init;
+use crate::cli::{CliError, output, password};
+
+const PASSWORD_VARIABLE: &str = "HOLDFAST_ACCOUNT_PASSWORD";
+const PASSWORD_CHARACTERS_MIN: usize = 12;
+/// The length limit of `[[account]] name`.
+const NAME_BYTES_MAX: usize = 64;
+
+#[derive(Debug, Subcommand)]
+pub enum AccountCommand {
+    /// Print an [[account]] section with a password for the console
+    ///
+    /// The password comes from --password-file, from HOLDFAST_ACCOUNT_PASSWORD or from the terminal. Without any of these,
+    /// or if you enter nothing, a random password is printed to standard error. Add the section to the configuration of
+    /// each node, and reload.
+    Password {
+        #[command(flatten)]
+        account: Account,
+        /// Read the password from this file
+        #[arg(long, value_name = "FILE")]
+        password_file: Option<PathBuf>,
+    },
+    /// Print an [[account]] section with a new token for the HTTP API
+    ///
+    /// The token is printed to standard error, and is stored nowhere. Add the section to the configuration of each node,
+    /// and reload.
+    Token(Account),
+}
+
+#[derive(Debug, Args)]
+pub struct Account {
+    /// Name of the person or program, for the audit log
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// What the account may do
+    #[arg(long, value_parser = PossibleValuesParser::new(Role::ALL.map(Role::name)).try_map(|name| Role::named(&name).ok_or("unknown role")))]
+    role: Role,
+}
+
+pub fn run(command: AccountCommand) -> Result<(), CliError> {
+    let (Account { name, role }, key, hash) = match command {
+        AccountCommand::Password {
+            account,
+            password_file,
+        } => {
+            let password = choose_password(password_file)?;
+            (
+                account,
+                "password_hash",
+                credentials::hash_password(&password, credentials::ITERATIONS),
+            )
+        }
+        AccountCommand::Token(account) => {
+            let token = credentials::new_token();
+            output::complain(format_args!("Token (shown only once): {token}"));
+            (account, "token_hash", credentials::hash_token(&token))
+        }
+    };
+    let name = toml_edit::Value::from(name);
+    output::print(format_args!(
+        "\n[[account]]\nname = {name}\nrole = \"{}\"\n{key} = \"{hash}\"",
+        role.name()
+    ))
+}
+
+fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {
+    let chosen = match password::given(file.as_deref(), PASSWORD_VARIABLE)? {
+        Some(given) => Some(given),
+        None => typed_twice()?,
+    };
+    let Some(chosen) = chosen else {
+        let random = init::random_secret();
+        output::complain(format_args!("Password (shown only once): {random}"));
+        return Ok(random.into_bytes());
+    };
+    // A browser sends UTF-8, and can send no line break. Some editors begin a file with a byte order mark.
+    match str::from_utf8(&chosen).map(|text| text.trim_start_matches('\u{feff}')) {
+        Ok(text) if text.chars().count() >= PASSWORD_CHARACTERS_MIN && !text.contains(char::is_control) => {
+            Ok(text.into())
+        }
+        _ => Err(CliError::Usage(format!(
+            "the password must be one line of UTF-8 text with at least {PASSWORD_CHARACTERS_MIN} characters"
+        ))),
+    }
+}
+
+fn typed_twice() -> Result<Option<Vec<u8>>, CliError> {
+    let typed = password::ask("Password (nothing for a random one): ")?.filter(|typed| !typed.is_empty());
+    if typed.is_some() && password::ask("Repeat the password: ")? != typed {
+        return Err(CliError::Usage("the two passwords differ".to_owned()));
+    }
+    Ok(typed)
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    match (1..=NAME_BYTES_MAX).contains(&text.len())
+        && text == text.trim()
+        && !text.contains(names::is_unprintable)
+    {
+        true => Ok(text.to_owned()),
+        false => Err(format!(
+            "must be 1 to {NAME_BYTES_MAX} bytes of printable text without spaces around it"
+        )),
+    }
+}

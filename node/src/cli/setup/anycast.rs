@@ -1,0 +1,51 @@
+//! `holdfast anycast`: generates BIRD's configuration, and runs the watch process.
+
+use std::path::Path;
+
+use holdfast_config::Config;
+use holdfast_io::anycast::bird_config::{self, BirdConfigError};
+use holdfast_io::anycast::watch_process;
+use holdfast_io::process::host;
+
+use crate::cli::{CliError, output};
+
+/// Where BIRD logs.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum BirdLog {
+    /// Log to syslog
+    #[default]
+    Syslog,
+    /// Log to standard error; use this in a container
+    Stderr,
+}
+
+/// Prints BIRD's configuration for the node that runs with `file`, or writes it to `output`.
+pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(), CliError> {
+    let config = crate::cli::load(file)?;
+    let log = match log {
+        BirdLog::Syslog => "syslog",
+        BirdLog::Stderr => "stderr",
+    };
+    let text = bird_config::configuration(&config, log).map_err(|error| unfit(file, &error))?;
+    let Some(to) = output else {
+        return output::print(text);
+    };
+    std::fs::write(to, text)
+        .map_err(|error| CliError::Failure(format!("cannot write {}: {error}", to.display())))
+}
+
+/// Runs the watch process for the node that is configured in `file`, until a signal arrives.
+///
+/// Only `file` itself is read. The files that it refers to, such as keys, may not exist in BIRD's container.
+pub fn watch(file: &Path) -> Result<(), CliError> {
+    let config = Config::load_alone(file)?;
+    if config.anycast.is_none() {
+        return Err(unfit(file, &BirdConfigError::NoAnycast));
+    }
+    host::take_up_capabilities();
+    watch_process::run(&config.tun.name).map_err(|error| CliError::Failure(error.to_string()))
+}
+
+fn unfit(file: &Path, error: &BirdConfigError) -> CliError {
+    CliError::Usage(format!("{}: {error}", file.display()))
+}

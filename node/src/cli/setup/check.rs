@@ -1,0 +1,156 @@
+//! `holdfast check`: reports every error in a configuration file, or prints a summary of a valid one.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use holdfast_config::{
+    Config, LoadError, Location, Mistake, PoolConfig, Transport, environment, is_host, stray_variables,
+};
+use holdfast_management::api::listener::group_id;
+use holdfast_runtime::peers::credentials;
+use holdfast_runtime::radius_sockets::tls;
+use holdfast_service::human;
+use nix::unistd::{getegid, geteuid};
+use serde_json::json;
+
+use super::{file_ownership, mtu_check};
+use crate::cli::{CliError, output};
+
+/// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
+/// `elsewhere` is set.
+pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
+    let result = match elsewhere {
+        true => Config::load_to_check(file, None, |_| Vec::new()),
+        false => Config::load_to_check(file, Some(credentials::examine), missing_here),
+    };
+    let new_keys = match result {
+        Ok(_) => Config::rollback_obstacles(file)?,
+        Err(_) => Vec::new(),
+    };
+    if json {
+        let mistakes = match &result {
+            Ok(_) => Vec::new(),
+            Err(LoadError::Mistakes(mistakes)) => mistakes.iter().map(mistake_json).collect(),
+            Err(error) => vec![json!({ "file": file, "text": error.to_string() })],
+        };
+        let mut report = json!({ "mistakes": mistakes });
+        if !new_keys.is_empty() {
+            report["remove_before_rollback"] = new_keys.iter().map(mistake_json).collect();
+        }
+        output::print_json(&report)?;
+    }
+    let config = result?;
+    if elsewhere {
+        config.warnings().iter().for_each(complain);
+    } else {
+        warn(file, &config);
+        mtu_check::narrow(&config).iter().for_each(complain);
+    }
+    config.no_dns().iter().for_each(complain);
+    if json {
+        return Ok(());
+    }
+    output::print(summary(file, &config))?;
+    new_keys.iter().try_for_each(output::print)
+}
+
+/// Prints warnings about settings that are valid but probably unintended.
+pub fn warn(file: &Path, config: &Config) {
+    warn_of_readers(file);
+    let mut warnings = config.warnings();
+    warnings.extend(stray_variables(environment()));
+    // Only a warning: the TLS files are read again for each connection, so they can be fixed while the daemon
+    // runs.
+    warnings.extend(unreadable(config).map(|(_, text)| text));
+    if let Some(cluster) = &config.cluster {
+        warn_of_readers(&cluster.key);
+        warnings.extend(credentials::ends_soon(cluster, config.node.id));
+    }
+    warnings.iter().for_each(complain);
+}
+
+fn complain(warning: &String) {
+    output::complain(format_args!("holdfast: {warning}"));
+}
+
+/// Returns the key and an error message for each configured file, group or directory that is unusable on this
+/// host.
+fn missing_here(config: &Config) -> Vec<(String, String)> {
+    let group = config
+        .api
+        .group
+        .as_deref()
+        .and_then(|group| group_id(group).err());
+    let mut missing: Vec<_> = unreadable(config).collect();
+    missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
+    let data = &config.node.data_dir;
+    if data.exists() && !data.is_dir() {
+        let text = format!("{} is a file, not a directory", data.display());
+        missing.push(("node.data_dir".to_owned(), text));
+    }
+    missing
+}
+
+/// Returns the key and an error message for each RADIUS server whose TLS files cannot be loaded.
+fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
+    config.radius.iter().enumerate().filter_map(|(index, server)| {
+        let Transport::Tls(files) = &server.transport else {
+            return None;
+        };
+        let address = (server.address, server.auth_port.max(server.acct_port)).into();
+        let error = tls::config(files, address).err()?;
+        let text = format!(
+            "cannot set up TLS for the RADIUS server {}: {error}",
+            server.address
+        );
+        Some((format!("radius[{index}]"), text))
+    })
+}
+
+/// Warns if users other than the owner can read the secrets in `file`, or if the service user cannot read
+/// them.
+fn warn_of_readers(file: &Path) {
+    let Ok(found) = fs::metadata(file) else { return };
+    // Container platforms mount secrets with a different owner and make them readable for our group.
+    let is_lent = found.uid() != geteuid().as_raw() && found.gid() == getegid().as_raw();
+    let others = if is_lent { 0o007 } else { 0o077 };
+    if found.permissions().mode() & others != 0 {
+        output::complain(format_args!(
+            "holdfast: {0} contains secrets and is readable by other users; run: chmod 0600 {0}",
+            file.display()
+        ));
+    }
+    if let Some(remedy) = file_ownership::remedy(file) {
+        output::complain(format_args!("holdfast: {remedy}"));
+    }
+}
+
+fn summary(file: &Path, config: &Config) -> String {
+    let count = |number: usize, noun| human::count(number as u64, noun);
+    let ours = |pool: &PoolConfig| {
+        let mut prefixes = pool.prefixes.iter();
+        u64::from(!pool.skips(pool.gateway) && prefixes.any(|prefix| is_host(*prefix, pool.gateway)))
+    };
+    let addresses: u64 = config.pools.iter().map(|pool| pool.hosts() - ours(pool)).sum();
+    let members = match config.members.len() {
+        0 => String::new(),
+        number => format!(", {}", count(number, "member")),
+    };
+    format!(
+        "{}: no errors. {}, {} with {addresses} addresses, {}, {}{members}.",
+        file.display(),
+        count(config.node.listen.len(), "listener"),
+        count(config.pools.len(), "pool"),
+        count(config.lacs.len(), "LAC profile"),
+        count(config.users.len(), "local user"),
+    )
+}
+
+fn mistake_json(mistake: &Mistake) -> serde_json::Value {
+    let Mistake { place, key, text } = mistake;
+    match place {
+        Location::File { path, line } => json!({ "file": path, "line": line, "key": key, "text": text }),
+        Location::Environment(variable) => json!({ "variable": variable, "key": key, "text": text }),
+    }
+}

@@ -1,0 +1,259 @@
+//! Checks that the data directory matches the running cluster, before this node takes part in Raft.
+//!
+//! Raft trusts its members' storage. A member that votes after losing its disk can undo what it had
+//! acknowledged, and a member with the log of another Raft group makes two clusters assign the same
+//! addresses. Members therefore report their membership history in their Hello. A node with the wrong
+//! directory detects the mismatch and refuses to start, with an explanation. Older versions do not send this
+//! information; with them, `ReplicaError::EntriesLost` is the only protection.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_config::Config;
+use holdfast_operator::recovery::obsolete;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::peers::Past;
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "holdfast::server::data_folder";
+
+/// The file in the data directory that contains the cluster ID.
+const FILE: &str = "cluster";
+
+/// How long to wait for the Hello of every member, even if enough members have already reported.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How often to check which members have reported.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// How often a waiting node logs a warning.
+const REMINDER: Duration = Duration::from_secs(10);
+
+/// Checks that the data directory matches the configuration, without contacting other members.
+pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
+    let folder = config.node.data_dir.display();
+    let Some(cluster) = &config.cluster else {
+        if past.group == [config.node.id] {
+            return Ok(());
+        }
+        return Err(format!(
+            "the data directory {folder} holds the session table of a cluster of {}, but the configuration \
+             has no [cluster] section; restore the [cluster] and [[member]] sections, or set [node] data_dir \
+             to another directory",
+            nodes(&past.group)
+        ));
+    };
+    // Obsolete data is dangerous only on the sole voter, because any other node cannot serve without a
+    // quorum.
+    let is_only_voter = past.group.len() == past.learners.len() + 1;
+    if let Some(why) = obsolete::refusal(config).filter(|_| is_only_voter) {
+        return Err(why);
+    }
+    let file = config.node.data_dir.join(FILE);
+    match fs::read_to_string(&file) {
+        Ok(found) if found.trim() == cluster.id => Ok(()),
+        Ok(found) => Err(format!(
+            "the data directory {folder} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
+             [node] data_dir to the correct directory",
+            found.trim().escape_debug(),
+            cluster.id
+        )),
+        Err(_) => {
+            note_cluster(&file, &cluster.id);
+            Ok(())
+        }
+    }
+}
+
+/// Writes the cluster ID file. If the disk is full, the next start tries again.
+fn note_cluster(file: &Path, id: &str) {
+    if let Err(error) = fs::write(file, format!("{id}\n")) {
+        tracing::debug!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
+    }
+}
+
+/// Waits until enough members have reported their membership history. Returns an error if a report
+/// contradicts this node's log.
+pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> Result<(), String> {
+    let me = config.node.id;
+    let others = config.members.len().saturating_sub(1);
+    let (started, mut said) = (Instant::now(), Instant::now());
+    loop {
+        let theirs = members.agreements().pasts();
+        let is_over = started.elapsed() >= PATIENCE || theirs.len() >= others;
+        // After a promotion, the first report may come from a node with obsolete data. A joining node
+        // therefore waits for the promoted node's report, which overrules it.
+        let is_certain = is_over || memory != Memory::Joins;
+        if let Some(why) = contradiction(me, memory, &theirs).filter(|_| is_certain) {
+            return Err(format!("{}: {why}", config.node.data_dir.display()));
+        }
+        let goes_on = match memory {
+            // Wait for a majority, because the node could do nothing without a quorum anyway.
+            Memory::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
+            // A joining node is harmless, because it cannot vote until the members add it.
+            Memory::Joins => is_over,
+            Memory::Of(past) => past.group != [me] || is_over,
+        };
+        if goes_on {
+            return Ok(());
+        }
+        if said.elapsed() > REMINDER {
+            said = Instant::now();
+            tracing::warn!(
+                target: LOG_TARGET,
+                waited_seconds = started.elapsed().as_secs(),
+                "waiting for a quorum of the cluster: start the other members, or check why they are \
+                 unreachable"
+            );
+        }
+        sleep(LOOK).await;
+    }
+}
+
+/// The state of a starting node's Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Memory<'a> {
+    /// The log is empty, and the node will join a running cluster.
+    Joins,
+    /// The log is empty, and the node is an initial member.
+    None,
+    /// The log contains this membership history.
+    Of(&'a Past),
+}
+
+impl<'a> Memory<'a> {
+    pub fn of(past: &'a Past, is_empty: bool, joins: bool) -> Self {
+        match () {
+            () if is_empty && joins => Self::Joins,
+            () if is_empty => Self::None,
+            () => Self::Of(past),
+        }
+    }
+}
+
+/// Returns an error message if another member's report shows that this node has lost its disk or has another
+/// cluster's log.
+fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>) -> Option<String> {
+    match memory {
+        Memory::None | Memory::Joins => theirs
+            .iter()
+            // A removed node may join again.
+            .find(|(_, past)| {
+                past.known.contains(&me) && (memory == Memory::None || past.group.contains(&me))
+            })
+            .map(|(node, _)| {
+                format!(
+                    "the data directory is empty, but node {node} reports that node {me} has run before, so \
+                     its disk was lost. The log entries that it acknowledged are gone, and it cannot rejoin \
+                     under this ID. Remedy: (1) run \"holdfast cluster remove {me}\" on another member; (2) \
+                     replace ID {me} with a new ID in [[member]] on all members, and in this node's [node] \
+                     section and certificate; (3) set [cluster] join = true and start this node; (4) run \
+                     \"holdfast cluster add ID\" and \"holdfast cluster undrain ID\" on the other member"
+                )
+            }),
+        Memory::Of(Past { group, known, .. }) => theirs
+            .iter()
+            .find(|(node, past)| {
+                let shares = |member: &NodeId| *member != me && group.contains(member);
+                // A non-member that has run in this cluster was removed, and may not have received its
+                // removal yet.
+                let is_foreign = !group.contains(node) && !known.contains(node);
+                past.group.contains(&me) && is_foreign && !past.group.iter().any(shares)
+            })
+            .map(|(node, past)| {
+                format!(
+                    "the data directory holds the session table of a cluster of {}, but node {node} runs in \
+                     a cluster of {}: the two clusters would assign the same addresses to different \
+                     subscribers. Remedy: set [node] data_dir to the directory that node {me} uses in that \
+                     cluster. To grow a standalone node into a cluster instead, start the other nodes with \
+                     empty data directories and [cluster] join = true, then run \"holdfast cluster add ID\" \
+                     on this node",
+                    nodes(group),
+                    nodes(&past.group)
+                )
+            }),
+    }
+}
+
+fn nodes(ids: &[NodeId]) -> String {
+    match ids {
+        [] => "no nodes".to_owned(),
+        [one] => format!("only node {one}"),
+        several => {
+            let several: Vec<String> = several.iter().map(NodeId::to_string).collect();
+            format!("nodes {}", several.join(", "))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remembers(group: &[u64], known: &[u64]) -> Past {
+        Past {
+            group: NodeId::each(group.iter().copied()),
+            known: NodeId::each(known.iter().copied()),
+            learners: Vec::new(),
+        }
+    }
+
+    fn heard(said: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, Past> {
+        said.iter()
+            .map(|(node, group, known)| (NodeId::new(*node), remembers(group, known)))
+            .collect()
+    }
+
+    #[test]
+    fn an_empty_folder_of_a_node_that_has_run_is_a_lost_disk() {
+        let first_start = heard(&[(1, &[1, 2, 3], &[1, 2]), (2, &[1, 2, 3], &[])]);
+        assert_eq!(contradiction(NodeId::new(3), Memory::None, &first_start), None);
+        let later = heard(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
+        let text = contradiction(NodeId::new(3), Memory::None, &later).expect("lost");
+        assert!(
+            text.contains("node 2 reports that node 3 has run before"),
+            "{text}"
+        );
+        let behind = remembers(&[1, 2, 3], &[1, 2]);
+        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&behind), &later), None);
+    }
+
+    #[test]
+    fn who_joins_is_no_member_that_lost_its_disk() {
+        let member = heard(&[(1, &[1, 2, 4], &[1, 2, 4])]);
+        assert!(contradiction(NodeId::new(4), Memory::Joins, &member).is_some());
+        let removed = heard(&[(1, &[1, 2], &[1, 2, 4])]);
+        assert_eq!(contradiction(NodeId::new(4), Memory::Joins, &removed), None);
+        let new = heard(&[(1, &[1, 2, 4], &[1, 2])]);
+        assert_eq!(contradiction(NodeId::new(4), Memory::Joins, &new), None);
+    }
+
+    #[test]
+    fn a_log_of_another_group_is_refused_and_one_that_is_behind_is_not() {
+        let theirs = heard(&[(1, &[1, 2, 3], &[1, 2, 3])]);
+        let alone = remembers(&[3], &[3]);
+        let text = contradiction(NodeId::new(3), Memory::Of(&alone), &theirs).expect("two clusters");
+        assert!(
+            text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
+            "{text}"
+        );
+        // While this node was down, node 4 was added or this node was removed.
+        let three = remembers(&[1, 2, 3], &[1, 2, 3]);
+        let added = heard(&[(4, &[1, 2, 3, 4], &[])]);
+        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &added), None);
+        let removed = heard(&[(1, &[1, 2], &[])]);
+        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &removed), None);
+        // A standalone node grows into a cluster by adding empty nodes.
+        assert_eq!(
+            contradiction(NodeId::new(3), Memory::Of(&alone), &heard(&[(1, &[], &[])])),
+            None
+        );
+        // This node has removed all other members, and node 1 has not received its removal yet.
+        let last = remembers(&[3], &[1, 2, 3]);
+        let unaware = heard(&[(1, &[1, 3], &[1, 2, 3])]);
+        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&last), &unaware), None);
+    }
+}

@@ -1,0 +1,201 @@
+//! Sets up the kernel for a starting node: the TUN device, the routes through it, the anycast announcements, and the
+//! exemption from connection tracking.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_config::{Config, TunMode};
+use holdfast_io::anycast::{Leash, Presence};
+use holdfast_io::netlink::Untracked;
+use holdfast_io::process::host;
+use holdfast_io::xdp::{self, Expected, FastPathConfig, Succession};
+use holdfast_io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock};
+
+use super::StartError;
+
+const LOG_TARGET: &str = "holdfast::server::device";
+
+/// How long to wait for a busy TUN device.
+const TUN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The time between attempts to open a busy TUN device.
+const TUN_RETRY: Duration = Duration::from_millis(20);
+
+/// Opens the TUN device, or adopts the one that the previous process has left. The inner error is the reason
+/// why the node runs without one. Such a node refuses calls, unless `[tun] enabled` allows them.
+pub fn open_tun(
+    config: &Config,
+    queues: usize,
+    left: Option<LeftTun>,
+) -> Result<Result<Tun, String>, StartError> {
+    if config.tun.enabled == TunMode::Never {
+        return Ok(Err("the TUN interface is disabled in the configuration".into()));
+    }
+    let wanted = TunConfig {
+        name: config.tun.name.clone(),
+        address: config.gateway(),
+        mtu: config.tun.mtu,
+        routes: config
+            .pools
+            .iter()
+            .flat_map(|pool| pool.prefixes.clone())
+            .collect(),
+        routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
+        anycast: config
+            .anycast
+            .as_ref()
+            .map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
+        offload: config.tun.offload,
+    };
+    let opened = match left {
+        Some(left) => Tun::adopt(&wanted, queues, left),
+        None => open_when_free(&wanted, queues),
+    };
+    match opened {
+        Ok(tun) => {
+            if !host::forwards_ipv4() {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "IPv4 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
+                     sysctl net.ipv4.ip_forward=1"
+                );
+            }
+            if config.whole_networks().iter().any(|net| net.addr().is_ipv6()) && !host::forwards_ipv6() {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
+                     sysctl net.ipv6.conf.all.forwarding=1"
+                );
+            }
+            Ok(Ok(tun))
+        }
+        Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
+        Err(error) if config.tun.enabled == TunMode::Optional => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "subscriber traffic is not forwarded: {error}; L2TP and PPP still work, and the node answers \
+                 pings to its own address"
+            );
+            Ok(Err(error.to_string()))
+        }
+        Err(error) => {
+            tracing::error!(target: LOG_TARGET, "this node refuses calls because it cannot forward subscriber traffic: {error}");
+            Ok(Err(error.to_string()))
+        }
+    }
+}
+
+/// Opens the TUN device, and retries while it is busy. The kernel can take two seconds to remove the device
+/// of a killed process.
+fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
+    let deadline = clock::since_boot() + TUN_PATIENCE;
+    loop {
+        match Tun::open(wanted, queues) {
+            Err(TunError::Busy { .. }) if clock::since_boot() < deadline => std::thread::sleep(TUN_RETRY),
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Starts the heartbeats and route announcements for the anycast address. Returns `None` without an anycast
+/// address or a TUN device.
+pub fn start_presence(
+    config: &Config,
+    tun: Option<&Tun>,
+    leash: Option<Leash>,
+    pulses: &Arc<Pulses>,
+) -> Result<Option<Arc<Presence>>, StartError> {
+    let Some(tun) = tun else {
+        if config.anycast.is_some() {
+            tracing::warn!(target: LOG_TARGET, "the anycast address is not announced because there is no TUN interface");
+        }
+        return Ok(None);
+    };
+    Ok(Presence::start(config, tun.link(), leash, pulses)?.map(Arc::new))
+}
+
+/// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
+pub fn start_routes(
+    config: &Config,
+    tun: Option<&Tun>,
+    presence: Option<&Presence>,
+) -> Result<Option<KernelRoutes>, StartError> {
+    let Some(tun) = tun else { return Ok(None) };
+    let present = config.networks().into_iter().collect();
+    let restored = presence.map_or_else(Default::default, Presence::restored);
+    Ok(Some(KernelRoutes::open(tun.link(), present, restored)?))
+}
+
+pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
+    match tun {
+        Ok(_) => format!("up, MTU {}", config.tun.mtu),
+        Err(why) if config.tun.enabled == TunMode::Auto => format!("calls are refused: {why}"),
+        Err(why) => format!("subscriber traffic is not forwarded: {why}"),
+    }
+}
+
+/// Exempts the traffic of subscribers and LACs from connection tracking, unless `[tun] conntrack` is set.
+pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
+    if config.tun.conntrack || !has_tun {
+        return None;
+    }
+    let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
+    ports.extend(config.uses_ip_transport().then_some(0));
+    ports.sort_unstable();
+    ports.dedup();
+    let made = Untracked::make(&config.tun.name, &ports);
+    made.inspect_err(|error| {
+        tracing::error!(
+            target: LOG_TARGET,
+            "cannot exempt subscriber packets from connection tracking ([tun] conntrack), so a firewall may \
+             drop them: nf_tables: {error}"
+        );
+    })
+    .ok()
+}
+
+/// Whether the node listens only on loopback addresses, so that no remote LAC can connect.
+pub fn is_tried_out(config: &Config) -> bool {
+    config
+        .node
+        .listen
+        .iter()
+        .all(|address| address.ip().is_loopback())
+}
+
+/// Returns the interfaces that are configured for the fast path. Returns `None` if the fast path is disabled,
+/// which is the default on a node that listens only on loopback.
+fn fast_interfaces(config: &Config) -> Option<&[String]> {
+    match &config.tun.fast_path {
+        _ if config.tun.enabled == TunMode::Never => None,
+        None if is_tried_out(config) => None,
+        Some(named) if named.is_empty() => None,
+        named => Some(named.as_deref().unwrap_or_default()),
+    }
+}
+
+/// Starts the fast path if it is enabled. Otherwise the inherited hooks are closed, which detaches the
+/// previous XDP program.
+pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: Succession) {
+    let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
+        return;
+    };
+    let place = FastPathConfig {
+        interfaces,
+        tun: &config.tun.name,
+        listen: dataplane.addresses(),
+        expected: &Expected::of(config),
+        capacity: xdp::capacity(config),
+        is_standalone: config.cluster.is_none(),
+        simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
+    };
+    dataplane.start_fast_path(place, succession);
+}
+
+/// Whether the fast path should keep forwarding after the process exits.
+pub fn lingers(config: &Config) -> bool {
+    fast_interfaces(config).is_some()
+        && !config.tun.linger.is_zero()
+        && host::lacks_for_fast_path().is_empty()
+}

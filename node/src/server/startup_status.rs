@@ -1,0 +1,288 @@
+//! Answers the control socket while the node is not ready yet. The reply to every command says what the node is waiting
+//! for.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use holdfast_cluster::NodeId;
+use holdfast_config::Config;
+use holdfast_io::process::service_manager;
+use holdfast_management::api::{
+    self, ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
+    Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, Target, TraceLine, TunnelInfo, WhyReport,
+};
+use holdfast_operator::recovery::promotion::{self, Candidate};
+use holdfast_runtime::members::Members;
+use holdfast_runtime::table::TableHandle;
+use holdfast_telemetry::metrics::Metrics;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::StartError;
+
+const LOG_TARGET: &str = "holdfast::server::waiting";
+
+/// A member that can reach the other members is ready within this time.
+const START_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A node whose table has panicked during start-up reports that for this long before it exits.
+const FAILURE_SHOWN: Duration = Duration::from_secs(5);
+
+/// Tracks what a starting node is waiting for.
+#[derive(Debug)]
+pub struct Waits {
+    node: NodeId,
+    said: ArcSwapOption<String>,
+    members: OnceLock<Arc<Members>>,
+    loaded: OnceLock<(Config, TableHandle)>,
+    failure: OnceLock<TableFailure>,
+}
+
+impl Waits {
+    pub fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            said: ArcSwapOption::empty(),
+            members: OnceLock::new(),
+            loaded: OnceLock::new(),
+            failure: OnceLock::new(),
+        }
+    }
+
+    /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
+    /// members.
+    pub fn say(&self, text: Option<String>) {
+        let is_news = self.said.load().as_deref() != text.as_ref();
+        if let Some(text) = text.as_ref().filter(|_| is_news) {
+            tracing::warn!(target: LOG_TARGET, "{text}");
+        }
+        if is_news {
+            self.said.store(text.map(Arc::new));
+        }
+    }
+
+    pub fn know(&self, members: Arc<Members>) {
+        let _ = self.members.set(members);
+    }
+
+    /// Aborts the startup after a panic of the session table. A delay lets operators and monitoring see the
+    /// report in a restart loop.
+    pub async fn fail(&self, failure: TableFailure) -> StartError {
+        let text = format!(
+            "the session table has failed: {}. The node cannot start. {}",
+            failure.cause,
+            failure.remedy()
+        );
+        tracing::error!(
+            target: LOG_TARGET,
+            log_index = failure.log_index,
+            command = failure.command,
+            tunnel = failure.tunnel_id,
+            "{text}"
+        );
+        service_manager::status(&text);
+        self.said.store(Some(Arc::new(text.clone())));
+        let _ = self.failure.set(failure);
+        sleep(FAILURE_SHOWN).await;
+        StartError::TablePanicked(text)
+    }
+
+    /// Returns the failure that was passed to [`Self::fail`], if any.
+    pub fn failure(&self) -> Option<&TableFailure> {
+        self.failure.get()
+    }
+
+    /// Whether the node has loaded its table, and can get no further until a frozen member is restarted.
+    pub fn is_for_frozen(&self) -> bool {
+        let members = self.members.get().filter(|_| self.failure().is_none());
+        members.is_some_and(|members| members.waits_for_frozen(self.node))
+    }
+
+    /// Allows a promotion while the node waits for a quorum. Call it once the session table is loaded.
+    pub fn allow_promotion(&self, config: Config, table: TableHandle) {
+        let _ = self.loaded.set((config, table));
+    }
+
+    pub fn text(&self) -> String {
+        let what = match &*self.said.load() {
+            Some(said) => said.to_string(),
+            None => waits_for(self.node, self.members.get().map(Arc::as_ref)),
+        };
+        format!("node {} is not ready: {what}", self.node)
+    }
+}
+
+/// The control socket's backend during startup. It refuses every command except a promotion.
+struct Waiting(Arc<Waits>);
+
+/// Serves the control socket until the future is dropped.
+pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics>) -> Infallible {
+    let backend = Arc::new(Waiting(waits));
+    let ended = api::serve(listener, backend, metrics).await;
+    tracing::warn!(
+        target: LOG_TARGET,
+        error = ended.err().map(|error| error.to_string()),
+        "the control socket is unavailable until the node is ready"
+    );
+    pending().await
+}
+
+/// Reports a waiting cluster member to systemd as started, because the script that started it may have to
+/// start the other members next.
+pub async fn hold_up_nobody(is_member: bool) -> Infallible {
+    if !is_member {
+        return pending().await;
+    }
+    sleep(START_PATIENCE).await;
+    service_manager::started();
+    service_manager::status("starting: loading the session table or waiting for the other members");
+    loop {
+        service_manager::alive();
+        sleep(START_PATIENCE).await;
+    }
+}
+
+/// Describes why a starting node is not ready, and the remedy.
+pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
+    match members {
+        Some(members) if members.is_removed(node) && members.group().contains(node) => format!(
+            "waiting to be added: this node was removed from the cluster while it was down; run \"holdfast \
+             cluster add {node}\" on another node, or stop this node and delete its [[member]] from the \
+             configuration of all members"
+        ),
+        Some(members) if !members.group().contains(node) => {
+            format!(
+                "waiting to be added to the cluster: run \"holdfast cluster add {node}\" on an existing \
+                 member"
+            )
+        }
+        Some(members) if members.waits_for_frozen(node) => {
+            let frozen: Vec<_> = members.frozen().keys().map(ToString::to_string).collect();
+            format!(
+                "waiting for a quorum of the cluster: this node has loaded its session table; restart the next \
+                 frozen member with a working binary (frozen: {})",
+                frozen.join(", ")
+            )
+        }
+        Some(members) if promotion::advice(node, members).is_some() => {
+            "waiting for a quorum of the cluster: start the other node of this pair. If that node has failed and \
+             was not promoted before, power it off and run \"holdfast cluster promote --force\" here".to_owned()
+        }
+        _ => {
+            "waiting for a quorum of the cluster: start the other members, or check why they are unreachable"
+                .to_owned()
+        }
+    }
+}
+
+impl Waiting {
+    fn refusal<T>(&self) -> Result<T, ApiError> {
+        Err(ApiError::new(ErrorCode::Unavailable, self.0.text()))
+    }
+}
+
+impl Backend for Waiting {
+    async fn status(&self, _counters: bool) -> Result<StatusReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn tunnels(&self, _after: Option<Target>, _limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn holder(
+        &self,
+        _: std::net::IpAddr,
+        _: u64,
+    ) -> Result<holdfast_management::api::HolderReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn series(
+        &self,
+        _: holdfast_management::api::Subject,
+        _: u64,
+    ) -> Result<holdfast_management::api::SeriesReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn lacs(&self) -> Result<Vec<holdfast_management::api::LacInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn pseudowires(&self) -> Result<Vec<holdfast_management::api::EthernetInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn sessions(
+        &self,
+        _user: Option<&str>,
+        _after: Option<Target>,
+        _limit: usize,
+    ) -> Result<Page<SessionInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn find(&self, _who: &str) -> Result<Vec<SessionInfo>, ApiError> {
+        self.refusal()
+    }
+
+    async fn why(&self, _who: &str, _all: bool) -> Result<WhyReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn trace(
+        &self,
+        _who: &str,
+        _time: Duration,
+        _with_packets: bool,
+    ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
+        self.refusal()
+    }
+
+    async fn forget(&self, _user: &str) -> Result<Reply, ApiError> {
+        self.refusal()
+    }
+
+    async fn disconnect(&self, _id: Target) -> Result<u64, ApiError> {
+        self.refusal()
+    }
+
+    async fn shutdown(&self, _disconnect: bool) -> Result<u64, ApiError> {
+        self.refusal()
+    }
+
+    async fn reload(&self) -> Result<ReloadReport, ApiError> {
+        self.refusal()
+    }
+
+    async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
+        match (order, self.0.loaded.get(), self.0.members.get()) {
+            (ClusterOrder::Promote { force }, Some((config, table)), Some(members)) => {
+                Candidate {
+                    config,
+                    members,
+                    table,
+                }
+                .promote(force)
+                .await
+            }
+            _ => self.refusal(),
+        }
+    }
+
+    async fn revoke(&self, _certificate: &str, _node: NodeId) -> Result<ClusterStatus, ApiError> {
+        self.refusal()
+    }
+
+    async fn inject(&self, _fault: Fault) -> Result<(), ApiError> {
+        self.refusal()
+    }
+}

@@ -1,0 +1,270 @@
+//! Logging to standard error as text or JSON, with a reloadable level, rate limiting and escaping of
+//! untrusted input.
+//!
+//! Log anything that a peer can trigger with [`throttled!`], which limits the lines per second of each call
+//! site. Wrap a peer's text in [`Escaped`], so that it cannot forge log lines or control the reader's
+//! terminal.
+
+pub mod stderr;
+mod targets;
+
+use std::fmt;
+use std::io::IsTerminal;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use tracing::Dispatch;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
+use tracing_subscriber::{Layer, Registry, fmt as lines, reload};
+
+use crate::metrics::CounterRow;
+use crate::names;
+
+pub use crate::throttled;
+
+/// Lines per second that one [`throttled!`] call site may log.
+const LINES_PER_SECOND: usize = 5;
+/// Additional lines per second for LACs that had no line in that second, so that one flapping LAC does not
+/// hide the others.
+const OTHERS_PER_SECOND: usize = 5;
+/// Bytes of a peer's text that [`Escaped`] shows: enough for the longest user name of PAP and RADIUS.
+const SHOWN_BYTES: usize = 255;
+
+/// Number of lines suppressed by all rate limiters since the process started.
+static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
+
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Human-readable text.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// A handle for changing the log level at run time.
+#[derive(Clone, Debug)]
+pub struct LogControl(reload::Handle<Targets, Registry>);
+
+/// Sets up logging for the process, with `level` as in `[log] level`; fails if that has been done before.
+pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> {
+    stderr::detach();
+    let colours = std::io::stderr().is_terminal();
+    let (subscriber, control) = subscriber(level, format, colours, || stderr::Stderr);
+    subscriber.try_init()?;
+    Ok(control)
+}
+
+impl LogControl {
+    /// Sets the log level. `level` must be a validated `[log] level` value. Fails only if the `tracing`
+    /// subscriber no longer exists.
+    pub fn set_level(&self, level: &str) -> Result<(), reload::Error> {
+        self.0.reload(targets::filter(level))
+    }
+}
+
+fn subscriber<W>(level: &str, format: LogFormat, colours: bool, writer: W) -> (Dispatch, LogControl)
+where
+    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+{
+    let (filter, handle) = reload::Layer::new(targets::filter(level));
+    let lines = lines::layer().with_writer(writer);
+    let output = match format {
+        LogFormat::Text => lines.with_ansi(colours).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let subscriber = tracing_subscriber::registry().with(filter).with(output);
+    (subscriber.into(), LogControl(handle))
+}
+
+/// The rate limiter of one log statement. Use [`throttled!`], which creates one per call site.
+#[derive(Debug)]
+pub struct Throttle {
+    /// Maximum number of lines per second.
+    lines: usize,
+    window: Mutex<Window>,
+}
+
+#[derive(Debug)]
+struct Window {
+    /// The start of the current one-second window, since an arbitrary origin.
+    start: Duration,
+    /// The LAC of each line logged in this window.
+    lines: Vec<Option<IpAddr>>,
+    suppressed: u64,
+}
+
+impl Throttle {
+    /// Creates a limiter with the default rate.
+    #[expect(
+        clippy::new_without_default,
+        reason = "made in statics, where Default cannot be called"
+    )]
+    pub const fn new() -> Self {
+        Self::allowing(LINES_PER_SECOND)
+    }
+
+    /// Creates a limiter that allows `lines` per second, for important messages.
+    pub const fn allowing(lines: usize) -> Self {
+        Self {
+            lines,
+            window: Mutex::new(Window {
+                start: Duration::ZERO,
+                lines: Vec::new(),
+                suppressed: 0,
+            }),
+        }
+    }
+
+    /// Checks whether a line caused by `lac` may be logged now. If so, returns the number of lines suppressed
+    /// since the previous one.
+    pub fn admit(&self, lac: impl FnOnce() -> Option<IpAddr>) -> Option<u64> {
+        static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+        self.admit_at(ORIGIN.elapsed(), lac)
+    }
+
+    fn admit_at(&self, now: Duration, lac: impl FnOnce() -> Option<IpAddr>) -> Option<u64> {
+        // The counts remain valid even if a thread panicked while it held the lock.
+        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        if now.saturating_sub(window.start) >= Duration::from_secs(1) {
+            window.start = now;
+            window.lines.clear();
+        }
+        if window.lines.len() < self.lines + OTHERS_PER_SECOND {
+            let lac = lac();
+            let is_another = lac.is_some() && !window.lines.contains(&lac);
+            if window.lines.len() < self.lines || is_another {
+                window.lines.push(lac);
+                return Some(std::mem::take(&mut window.suppressed));
+            }
+        }
+        window.suppressed += 1;
+        SUPPRESSED.fetch_add(1, Ordering::Relaxed);
+        None
+    }
+}
+
+/// A rate-limited form of `tracing::warn!` and similar macros, for events that a peer can trigger at will.
+///
+/// Each call site logs a few lines per second, and reports the number of skipped lines in the field
+/// `suppressed`. If a LAC caused the event, start with `of lac =>`, where `lac` is an `Option<IpAddr>`. A
+/// flood from that LAC then does not hide the lines about other LACs.
+///
+/// ```
+/// let peer = "192.0.2.1:1701";
+/// holdfast_telemetry::throttled!(warn, %peer, "the socket fails");
+/// let lac = Some([192, 0, 2, 1].into());
+/// holdfast_telemetry::throttled!(of lac => warn, %peer, "SCCRQ refused: no profile allows this LAC");
+/// ```
+#[macro_export]
+macro_rules! throttled {
+    ($level:ident, $($line:tt)+) => { $crate::throttled!(of None => $level, $($line)+) };
+    (of $lac:expr => $level:ident, target: $target:expr, $($line:tt)+) => {{
+        static THROTTLE: $crate::logging::Throttle = $crate::logging::Throttle::new();
+        match THROTTLE.admit(|| $lac) {
+            Some(0) => ::tracing::$level!(target: $target, $($line)+),
+            Some(suppressed) => ::tracing::$level!(target: $target, suppressed, $($line)+),
+            None => {}
+        }
+    }};
+    (of $lac:expr => $level:ident, $($line:tt)+) => {
+        $crate::throttled!(of $lac => $level, target: module_path!(), $($line)+)
+    };
+}
+
+/// Returns the counters of suppressed and dropped log lines.
+pub fn counters() -> Vec<CounterRow> {
+    let help = "Log lines suppressed by the log rate limit.";
+    let dropped = "Log lines dropped because the reader of the log did not keep up.";
+    vec![
+        CounterRow::new(
+            "log_suppressed_total",
+            &[],
+            SUPPRESSED.load(Ordering::Relaxed),
+            help,
+        ),
+        CounterRow::new("log_dropped_total", &[], stderr::dropped(), dropped),
+    ]
+}
+
+/// A peer's text for a log line: [`names::shown`], truncated after 255 bytes. JSON and search keys use [`names::text`] instead.
+#[derive(Clone, Copy, Debug)]
+pub struct Escaped<'a>(pub &'a [u8]);
+
+impl fmt::Display for Escaped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = &self.0[..self.0.len().min(SHOWN_BYTES)];
+        f.write_str(&names::shown(shown))?;
+        match self.0.len() - shown.len() {
+            0 => Ok(()),
+            more => write!(f, "... ({more} bytes more)"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_is_held_back_and_counted() {
+        let throttle = Throttle::new();
+        let at = |ms| throttle.admit_at(Duration::from_millis(ms), || None);
+        for _ in 0..LINES_PER_SECOND {
+            assert_eq!(at(10), Some(0));
+        }
+        assert_eq!(at(20), None);
+        assert_eq!(at(999), None);
+        assert_eq!(at(1010), Some(2), "the next line says how many were held back");
+        assert_eq!(at(1011), Some(0));
+    }
+
+    #[test]
+    fn a_lac_that_floods_does_not_drown_what_is_said_of_others() {
+        let throttle = Throttle::new();
+        let lac = |last: u8| Some(IpAddr::from([192, 0, 2, last]));
+        let of = |last, ms| {
+            throttle
+                .admit_at(Duration::from_millis(ms), || lac(last))
+                .is_some()
+        };
+        for second in 0..3 {
+            let written = (0..1_000).filter(|ms| of(1, second * 1_000 + ms)).count();
+            assert_eq!(written, LINES_PER_SECOND);
+            let others = (2..=200).filter(|last| of(*last, second * 1_000 + 999)).count();
+            assert_eq!(others, OTHERS_PER_SECOND);
+        }
+    }
+
+    #[test]
+    fn each_place_has_its_own_bound() {
+        let before = SUPPRESSED.load(Ordering::Relaxed);
+        for index in 0..50 {
+            throttled!(debug, index, "one place");
+        }
+        for index in 0..LINES_PER_SECOND {
+            throttled!(debug, index, "another place");
+        }
+        assert!(SUPPRESSED.load(Ordering::Relaxed) - before >= 40);
+        assert!(counters()[0].value >= 40);
+    }
+
+    #[test]
+    fn hostile_octets() {
+        let shown = |octets: &[u8]| Escaped(octets).to_string();
+        assert_eq!(shown(b"lac1.example"), "lac1.example");
+        assert_eq!(
+            shown(b"a\nINFO forged\x1b[2J\xff\\"),
+            r"a\x{0a}INFO forged\x{1b}[2J\x{ff}\"
+        );
+        assert_eq!(
+            shown(&[b'x'; 261]),
+            format!("{}... (6 bytes more)", "x".repeat(255))
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! Tests of two logins that get the same address or overlapping prefixes. The mock RADIUS server assigns the
+//! addresses that the user name lists.
+
+use holdfast_host::process::Process;
+use holdfast_lab::caller::{Call, ConnectedLac};
+use holdfast_ppp_client::Client;
+use holdfast_protocol::SessionId;
+
+use crate::fixture::Site;
+use crate::mock_radius::{SECRET, Server};
+use crate::test_lac::connect_lac;
+
+/// Three nodes, and a LAC at each of the first two.
+struct Bed {
+    lacs: [ConnectedLac; 2],
+    calls: u16,
+    _daemons: [Process; 3],
+    _radius: Server,
+    site: Site,
+}
+
+/// The index of a LAC, and the ID of one of its calls.
+type Line = (usize, SessionId);
+
+impl Bed {
+    fn new(policy: &str) -> Self {
+        let site = Site::new();
+        let radius = Server::start(&site.address(0));
+        let (address, port) = (radius.access.ip(), radius.access.port());
+        let more = format!(
+            "[ppp]\naddress_conflict = \"{policy}\"\n\
+             [aaa]\nlocal = \"first\"\n\
+             [[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n\
+             [[user]]\nname = \"local\"\npassword = \"pw\"\naddress = \"192.0.2.50\"\n\
+             [[user]]\nname = \"kim\"\npassword = \"pw\"\nmax_sessions = 1\n\
+             [[user]]\nname = \"Kim\"\npassword = \"pw\"\nmax_sessions = 1\n"
+        );
+        for node in 1..=3 {
+            let file = site.path(&format!("{node}.toml"));
+            let text = std::fs::read_to_string(&file).expect("written");
+            let (head, _) = text.split_once("[ppp]").expect("the section");
+            let more = more.replace("[ppp]\n", "[ppp]\nauth = [\"pap\"]\n");
+            std::fs::write(file, format!("{head}{more}")).expect("written");
+        }
+        let daemons = site.start_three();
+        let lacs = [1, 2].map(|node| {
+            let mut caller = connect_lac(&site.address(node), node.into());
+            caller.until("the tunnel is up", |caller| caller.lac.established);
+            caller
+        });
+        Self {
+            lacs,
+            calls: 0,
+            _daemons: daemons,
+            _radius: radius,
+            site,
+        }
+    }
+
+    fn place(&mut self, lac: usize, user: &str) -> Line {
+        self.calls += 1;
+        let call = self.lacs[lac].place_call(self.calls);
+        let client = &mut self.lacs[lac].lac.call(call).client;
+        *client = Client::new(user, self.calls.into());
+        (lac, call)
+    }
+
+    fn call(&self, (lac, call): Line) -> &Call {
+        &self.lacs[lac].lac.line.calls[&call]
+    }
+
+    fn is_up(&self, line: Line) -> bool {
+        self.call(line).client.is_up() && !self.call(line).over
+    }
+
+    fn until(&mut self, what: &str, happens: impl Fn(&Self) -> bool) {
+        let begun = std::time::Instant::now();
+        while !happens(self) {
+            assert!(
+                begun.elapsed() < holdfast_host::process::PATIENCE,
+                "{what}: {}",
+                self.site.logs()
+            );
+            self.lacs.iter_mut().for_each(ConnectedLac::turn);
+        }
+    }
+
+    /// Dials until the call is up or cleared.
+    fn dial(&mut self, lac: usize, user: &str) -> Line {
+        let line = self.place(lac, user);
+        self.until(user, |bed| bed.is_up(line) || bed.call(line).over);
+        line
+    }
+
+    fn until_over(&mut self, line: Line) {
+        self.until("the session ends", |bed| bed.call(line).over);
+    }
+
+    fn counted(&self, name: &str) -> u64 {
+        (1..=3).map(|node| self.site.counter(node, name)).sum()
+    }
+
+    /// Asserts that the table has rejected no address, so that no login was repeated.
+    fn assert_decided_at_once(&self) {
+        assert_eq!(
+            self.counted("auth_address_refused_total"),
+            0,
+            "{}",
+            self.site.logs()
+        );
+    }
+}
+
+#[test]
+fn a_taken_prefix_costs_only_that_prefix_and_the_log_names_the_user() {
+    let mut bed = Bed::new("replace-same-user");
+    let pairs = [
+        ("a+2001:db8:1::/64", "same-link+2001:db8:1::/64"),
+        ("b+2001:db8:2::/56", "same-delegated+2001:db8:2::/56"),
+        ("c+2001:db8:3::/48", "inside+2001:db8:3:100::/56"),
+        ("d+2001:db8:4:100::/56", "around+2001:db8:4::/48"),
+        ("e+2001:db8:5::/56+2001:db8:5::/64", "link-inside+2001:db8:5::/64"),
+    ];
+    for (first, second) in pairs {
+        let lines = [bed.dial(0, first), bed.dial(0, second)];
+        assert!(lines.iter().all(|line| bed.is_up(*line)), "{second}");
+        let log = bed.site.log(1);
+        let names_it = |line: &str| line.contains("no IPv6 prefix") && line.contains(second);
+        assert!(log.lines().any(names_it), "{second}: {log}");
+    }
+    bed.assert_decided_at_once();
+}
+
+#[test]
+fn a_name_in_another_letter_case_is_the_same_user() {
+    let mut bed = Bed::new("replace-same-user");
+    for (one, other) in [
+        ("bob+192.0.2.9", "BOB+192.0.2.9"),
+        ("jürgen+2001:db8:1::/56", "JÜRGEN+2001:db8:1::/56"),
+        ("local", "LOCAL"),
+    ] {
+        let stale = bed.dial(0, one);
+        let new = bed.dial(0, other);
+        assert!(bed.is_up(new), "{other}");
+        bed.until_over(stale);
+        // The address now goes into hold-down under the other spelling.
+        bed.lacs[0].hang_up(new.1.get());
+        let again = bed.dial(0, one);
+        assert!(bed.is_up(again), "{one}");
+    }
+    assert_eq!(bed.counted("prefix_pool_exhausted_total"), 0);
+
+    let lines = [bed.dial(0, "kim"), bed.dial(0, "Kim")];
+    assert!(lines.iter().all(|line| bed.is_up(*line)), "two local users");
+    bed.assert_decided_at_once();
+}
+
+#[test]
+fn the_other_policies_apply_to_prefixes_too() {
+    let mut bed = Bed::new("replace");
+    let old = bed.dial(0, "ada+2001:db8:1::/56");
+    let new = bed.dial(0, "bob+2001:db8:1::/56");
+    bed.until_over(old);
+    assert!(bed.is_up(new));
+    bed.assert_decided_at_once();
+
+    let mut bed = Bed::new("refuse");
+    let lines = [(); 2].map(|()| bed.dial(0, "ada+2001:db8:1::/56"));
+    assert!(lines.iter().all(|line| bed.is_up(*line)));
+    assert_eq!(bed.counted("prefix_pool_exhausted_total"), 1);
+    assert_eq!(bed.counted("sessions_replaced_total"), 0);
+    bed.assert_decided_at_once();
+}
+
+#[test]
+fn logins_at_the_same_moment_are_repeated_once_at_most() {
+    let mut bed = Bed::new("replace-same-user");
+    for second_lac in [0, 1] {
+        let twice = format!("twice+192.0.2.{}", 10 + second_lac);
+        let lines = [bed.place(0, &twice), bed.place(second_lac, &twice.to_uppercase())];
+        bed.until("one of them stays", |bed| {
+            let [one, other] = lines;
+            (bed.is_up(one) && bed.call(other).over) || (bed.is_up(other) && bed.call(one).over)
+        });
+        let prefix = format!("2001:db8:{}::/56", 10 + second_lac);
+        let both = [
+            bed.place(0, &format!("ada+{prefix}")),
+            bed.place(second_lac, &format!("bob+{prefix}")),
+        ];
+        bed.until("both have IPv4", |bed| both.iter().all(|line| bed.is_up(*line)));
+    }
+    assert!(
+        bed.counted("auth_address_refused_total") <= 2,
+        "{}",
+        bed.site.logs()
+    );
+    let logs = bed.site.logs();
+    assert!(!logs.contains("actor restarted"), "{logs}");
+    assert_eq!(bed.counted("tunnel_rebirths_total"), 0, "{logs}");
+}

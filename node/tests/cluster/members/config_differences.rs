@@ -1,0 +1,111 @@
+//! Tests of members with different configurations: the warnings, and the delivery of accounting records.
+
+use nix::sys::signal::Signal;
+
+use crate::accounting::{INPUT_PACKETS, radius, until_heard};
+use crate::fixture::{POOL, Site, member, stop_all, text};
+use crate::mock_radius::{SECRET, START, STOP, Server};
+use crate::subscriber_traffic::Line;
+
+fn disagreements(site: &Site, node: u8, of: u8) -> String {
+    member(&site.status(node), of, "disagreements").to_string()
+}
+
+#[test]
+fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
+    let (site, hash) = (Site::new(), "5a".repeat(32));
+    let account =
+        format!("[[account]]\nname = \"leaver\"\nrole = \"read\"\ntoken_hash = \"sha256:{hash}\"\n");
+    for node in 1..=3 {
+        let web = format!("[web]\nlisten = [\"{}:9702\"]\n{account}", site.address(node));
+        site.configure(node, &[1, 2, 3], POOL, &web);
+    }
+    let _daemons = site.start_three();
+    let revoke = |node| site.edit(node, |text| text.replace(&account, ""));
+    revoke(1);
+    revoke(2);
+    site.until("the section is named", || {
+        let is_named =
+            |(node, of)| disagreements(&site, node, of).contains("different settings in [[account]]:");
+        [(1, 3), (2, 3), (3, 1)].into_iter().all(is_named) && disagreements(&site, 1, 2) == "[]"
+    });
+    assert!(!(text(&site.cluster(1, &["status"]).stdout) + &site.logs()).contains(&hash));
+    revoke(3);
+    site.until("the members agree", || {
+        disagreements(&site, 1, 3) == "[]" && disagreements(&site, 3, 1) == "[]"
+    });
+    assert!((1..=3).all(|node| site.counter(node, "unfit_total") == 0));
+}
+
+#[test]
+fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    for node in 1..=3 {
+        site.configure(
+            node,
+            &[1, 2, 3],
+            POOL,
+            &format!("{}group = \"old\"\n", radius(&server)),
+        );
+    }
+    let _daemons = site.start_three();
+    let rename = |node, from: &str, to: &str| {
+        site.edit(node, |text| {
+            text.replace(&format!("\"{from}\""), &format!("\"{to}\""))
+        })
+    };
+    let sum = |name| (1..=3).map(|node| site.counter(node, name)).sum::<u64>();
+    site.until_ordered(1, &["drain", "3"]);
+
+    let mut line = Line::dial(&site, 1, false);
+    until_heard(&site, &mut line, &server, START, 1);
+    (1..=2).for_each(|node| rename(node, "old", "new"));
+    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    line.hang_up();
+    let stops = until_heard(&site, &mut line, &server, STOP, 1);
+    assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings));
+    site.until("node 3 has sent it", || sum("accounting_relayed_total") > 0);
+    assert_eq!(sum("accounting_no_server_total"), 0);
+
+    let starts = server.heard(START).len();
+    let mut line = Line::dial(&site, 1, false);
+    until_heard(&site, &mut line, &server, START, starts + 1);
+    (1..=2).for_each(|node| rename(node, "new", "old"));
+    line.hang_up();
+    site.until("the discarded Stop is counted and logged", || {
+        line.turn();
+        let is_logged = |node| site.log(node).contains("an accounting record is discarded");
+        sum("accounting_no_server_total") > 0 && (1..=3).any(is_logged)
+    });
+    assert_eq!(sum("unfit_total"), 0, "a rolling change moves nothing");
+    assert!(!site.logs().contains(SECRET));
+}
+
+#[test]
+fn a_pending_record_is_counted_if_all_members_restart_without_accounting() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    let configure = |radius: &str| (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, radius));
+    configure(&radius(&server));
+    let daemons = site.start_three();
+    let mut line = Line::dial(&site, 1, false);
+    until_heard(&site, &mut line, &server, START, 1);
+    server.set_silent(true);
+    line.hang_up();
+    let is_old = std::time::Instant::now() + std::time::Duration::from_secs(5);
+    site.until("the Stop has waited", || {
+        line.turn();
+        std::time::Instant::now() > is_old
+    });
+    stop_all(daemons, Signal::SIGKILL);
+    configure(&radius(&server).replace(
+        &format!("acct_port = {}", server.accounting.port()),
+        "acct_port = 0",
+    ));
+    let _daemons = [1, 2, 3].map(|node| site.start(node));
+    site.until("the discarded Stop is logged", || {
+        (1..=3).any(|node| site.log(node).contains("an accounting record is discarded"))
+    });
+    assert!((1..=3).any(|node| site.counter(node, "accounting_no_server_total") > 0));
+}

@@ -1,0 +1,162 @@
+//! Tests of `cluster recover --before` and `--drop-tunnel`, with a binary whose session table still has the
+//! bug that caused the panic.
+
+use std::fs::{self, File};
+use std::process::{Command, Output, Stdio};
+
+use holdfast_host::process::Process;
+use nix::sys::signal::Signal;
+
+use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, radius, until_heard};
+use crate::fixture::{Site, text};
+use crate::mock_radius::{START, STOP, Server};
+use crate::single_call_lac::Line;
+use crate::subscriber_traffic;
+use crate::test_lac::connect_lac;
+
+/// Injected panics that the second call of tunnel 2 triggers.
+const IN_APPLY: &str = "apply:514";
+const IN_DERIVED_STATE: &str = "derive:514";
+const ADMIN_RESET: u32 = 6;
+
+fn faulty(site: &Site, node: u8, fault: &str, arguments: &[&str]) -> Command {
+    let mut command = site.command(&[arguments, &["--config", &format!("{node}.toml")]].concat());
+    command.env("HOLDFAST_TEST_TABLE_PANIC", fault);
+    command
+}
+
+fn start(site: &Site, node: u8, fault: &str) -> Process {
+    let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
+    Process::start(
+        faulty(site, node, fault, &["run"])
+            .stdout(Stdio::null())
+            .stderr(log),
+    )
+}
+
+fn recover(site: &Site, fault: &str, flags: &[&str]) -> Output {
+    let arguments = [&["cluster", "recover"], flags].concat();
+    faulty(site, 1, fault, &arguments)
+        .output()
+        .expect("the program runs")
+}
+
+fn assert_recovers(site: &Site, fault: &str, flags: &[&str]) {
+    let done = recover(site, fault, &[flags, &["--force"]].concat());
+    assert!(done.status.success(), "{done:?}");
+}
+
+/// The number that an error message suggests for a flag.
+fn suggested(message: &str, flag: &str) -> String {
+    let (_, rest) = message.split_once(&format!("{flag} ")).expect(message);
+    rest.chars().take_while(char::is_ascii_digit).collect()
+}
+
+fn make_standalone(site: &Site, server: &Server) {
+    let file = site.path("1.toml");
+    let member = fs::read_to_string(&file).expect("written");
+    let (head, _) = member.split_once("\n[cluster]").expect("a member's file");
+    let (_, tail) = member.split_once("[[pool]]").expect("a pool");
+    fs::write(file, format!("{head}\n{}[[pool]]{tail}", radius(server))).expect("written");
+}
+
+/// Opens a tunnel with one harmless call, and then places the call that makes these nodes panic.
+fn poison(site: &Site, nodes: &[u8]) {
+    let mut caller = connect_lac(&site.address(1), 2);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller.place_call(1);
+    caller.until("the subscriber is up", |caller| caller.lac.first().client.is_up());
+    caller.place_call(2);
+    caller.until("the tables panic", |_| {
+        nodes.iter().all(|node| site.log(*node).contains("--drop-tunnel"))
+    });
+}
+
+#[test]
+fn a_member_discards_the_entry_beside_frozen_members_but_not_beside_working_ones() {
+    let site = Site::new();
+    let [first, second, third] = [1, 2, 3].map(|node| start(&site, node, IN_APPLY));
+    site.until_even(1, &[1, 2, 3]);
+    first.stop(Signal::SIGKILL);
+    let refused = recover(&site, IN_APPLY, &["--before", "2", "--force"]);
+    assert!(
+        text(&refused.stderr).contains("the quorum is not lost"),
+        "{refused:?}"
+    );
+    let first = start(&site, 1, IN_APPLY);
+    site.until_whole(1, &[1, 2, 3]);
+    let mut line = Line::dial(&site, 2, 1);
+    line.until_up();
+    poison(&site, &[1, 2, 3]);
+    first.stop(Signal::SIGTERM);
+
+    let reported = recover(&site, IN_APPLY, &["--force"]);
+    let message = text(&reported.stderr);
+    assert!(
+        reported.status.code() == Some(1) && !message.contains("panicked at"),
+        "{reported:?}"
+    );
+    let [index, tunnel] = ["--before", "--drop-tunnel"].map(|flag| suggested(&message, flag));
+    assert_recovers(&site, IN_APPLY, &["--before", &index, "--drop-tunnel", &tunnel]);
+    assert!(site.status(2).is_object(), "the frozen members still run");
+    let _first = start(&site, 1, IN_APPLY);
+    assert_eq!([second.end(), third.end()], [Some(1); 2]);
+    line.lead_to(&site, 1);
+    line.until_answered();
+}
+
+#[test]
+fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
+    for (fault, flags) in [
+        (IN_APPLY, &["--before", "--drop-tunnel"][..]),
+        (IN_DERIVED_STATE, &["--drop-tunnel"]),
+    ] {
+        let site = Site::new();
+        let server = Server::start(&site.address(0));
+        make_standalone(&site, &server);
+        let daemon = start(&site, 1, fault);
+        let mut line = subscriber_traffic::Line::dial(&site, 1, false);
+        let kept = until_heard(&site, &mut line, &server, START, 1).remove(0);
+        poison(&site, &[1]);
+        drop(daemon);
+
+        let flags: Vec<_> = flags
+            .iter()
+            .map(|flag| format!("{flag}={}", suggested(&site.log(1), flag)))
+            .collect();
+        let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+        assert_eq!(
+            recover(&site, fault, &flags).status.code(),
+            Some(1),
+            "it needs --force"
+        );
+        assert_recovers(&site, fault, &flags);
+        let _daemon = start(&site, 1, fault);
+        for stop in until_heard(&site, &mut line, &server, STOP, 1) {
+            assert_ne!(stop.name, kept.name);
+            assert_eq!(stop.number(TERMINATE_CAUSE), Some(ADMIN_RESET));
+        }
+        line.ping_evenly(&site, &[1]);
+    }
+}
+
+#[test]
+fn the_stop_of_a_dropped_session_has_its_traffic() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    make_standalone(&site, &server);
+    let daemon = site.start(1);
+    let mut line = subscriber_traffic::Line::dial(&site, 1, false);
+    let pings = line.ping_evenly(&site, &[1]);
+    let tunnels = site.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
+    let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
+    daemon.stop(Signal::SIGTERM);
+    assert_recovers(
+        &site,
+        "",
+        &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()],
+    );
+    let _daemon = site.start(1);
+    let stop = until_heard(&site, &mut line, &server, STOP, 1).remove(0);
+    assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
+}

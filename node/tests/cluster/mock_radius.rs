@@ -1,0 +1,227 @@
+//! A mock RADIUS server that accepts every user whose name does not begin with `suspended`, and records all
+//! accounting requests.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use holdfast_aaa::radius::authenticator::hide_tunnel_password;
+use holdfast_aaa::radius::{Builder, Packet, verify_request};
+use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
+
+pub const SECRET: &str = "radius-secret";
+
+/// The Tunnel-Password for switched sessions.
+pub const NEXT_SECRET: &[u8] = b"between two LNSs";
+
+/// Acct-Status-Type.
+pub const START: u32 = 1;
+pub const STOP: u32 = 2;
+pub const INTERIM: u32 = 3;
+pub const ON: u32 = 7;
+pub const OFF: u32 = 8;
+
+/// An Accounting-Request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Heard {
+    pub status: u32,
+    /// Acct-Session-Id.
+    pub name: Vec<u8>,
+    /// All attributes, in the order received.
+    pub attributes: Vec<(u8, Vec<u8>)>,
+}
+
+impl Heard {
+    fn of(packet: &Packet) -> Self {
+        let attributes: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
+        let status = packet.first(attribute::ACCT_STATUS_TYPE).expect("always there");
+        let name = packet.first(attribute::ACCT_SESSION_ID).expect("always there");
+        Self {
+            status: status.u32().expect("four octets"),
+            name: name.value.to_vec(),
+            attributes,
+        }
+    }
+
+    pub fn number(&self, kind: u8) -> Option<u32> {
+        let (_, value) = self.attributes.iter().find(|(found, _)| *found == kind)?;
+        Some(u32::from_be_bytes(
+            value.as_slice().try_into().expect("four octets"),
+        ))
+    }
+
+    pub fn octets(&self, low: u8, high: u8) -> u64 {
+        let number = |kind| u64::from(self.number(kind).expect("it is there"));
+        number(high) << 32 | number(low)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    heard: Mutex<Vec<Heard>>,
+    /// The user names of Access-Requests.
+    asked: Mutex<Vec<Vec<u8>>>,
+    /// If set, accounting requests are recorded but not answered.
+    silent: AtomicBool,
+    ends: AtomicBool,
+}
+
+/// The mock server, with one thread for authentication and one for accounting.
+pub struct Server {
+    pub access: SocketAddr,
+    pub accounting: SocketAddr,
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Server {
+    pub fn start(address: &str) -> Self {
+        let shared = Arc::new(Shared::default());
+        let mut threads = Vec::new();
+        let [access, accounting] = [(); 2].map(|()| {
+            let socket = UdpSocket::bind((address, 0)).expect("an address of loopback");
+            let bound = socket.local_addr().expect("it is bound");
+            socket
+                .set_read_timeout(Some(Duration::from_millis(20)))
+                .expect("a timeout");
+            let shared = shared.clone();
+            threads.push(std::thread::spawn(move || serve(&socket, &shared)));
+            bound
+        });
+        Self {
+            access,
+            accounting,
+            shared,
+            threads,
+        }
+    }
+
+    pub fn set_silent(&self, silent: bool) {
+        self.shared.silent.store(silent, SeqCst);
+    }
+
+    /// Returns the user names of the Access-Requests, without consecutive duplicates.
+    pub fn asked(&self) -> Vec<Vec<u8>> {
+        let mut names = self.shared.asked.lock().expect("nothing panics with it").clone();
+        names.dedup();
+        names
+    }
+
+    /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
+    pub fn heard(&self, status: u32) -> Vec<Heard> {
+        let heard = self.shared.heard.lock().expect("nothing panics with it");
+        heard
+            .iter()
+            .filter(|heard| heard.status == status)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
+    pub fn order(&self) -> Vec<u32> {
+        let heard = self.shared.heard.lock().expect("nothing panics with it");
+        let mut order: Vec<u32> = heard.iter().map(|heard| heard.status).collect();
+        order.dedup();
+        order
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.shared.ends.store(true, SeqCst);
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn serve(socket: &UdpSocket, shared: &Shared) {
+    let mut buffer = [0; 4096];
+    while !shared.ends.load(SeqCst) {
+        let Ok((length, from)) = socket.recv_from(&mut buffer) else {
+            continue;
+        };
+        let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
+        let reply = match packet.code() {
+            Code::ACCESS_REQUEST => {
+                let name = packet.first(attribute::USER_NAME).expect("always there").value;
+                shared
+                    .asked
+                    .lock()
+                    .expect("nothing panics with it")
+                    .push(name.to_vec());
+                judge(&packet)
+            }
+            Code::ACCOUNTING_REQUEST => {
+                let mut heard = shared.heard.lock().expect("nothing panics with it");
+                heard.push(Heard::of(&packet));
+                if shared.silent.load(SeqCst) {
+                    continue;
+                }
+                Builder::new(Code::ACCOUNTING_RESPONSE, packet.id())
+            }
+            _ => Builder::new(Code::ACCESS_ACCEPT, packet.id()),
+        };
+        let octets = { reply }.finish_reply(SECRET.as_bytes(), &packet.authenticator());
+        // The node may have exited.
+        let _ = socket.send_to(&octets.expect("it fits"), from);
+    }
+}
+
+fn judge(request: &Packet) -> Builder {
+    let user = request.first(attribute::USER_NAME).expect("always there").value;
+    if user.starts_with(b"suspended") {
+        let mut reply = Builder::new(Code::ACCESS_REJECT, request.id());
+        reply.message_authenticator().octets(
+            attribute::REPLY_MESSAGE,
+            "account suspended\u{1b}[2J: pay first".as_bytes(),
+        );
+        if user.ends_with(b"cause") {
+            reply.u32(attribute::ERROR_CAUSE, 501);
+        }
+        return reply;
+    }
+    let mut reply = Builder::new(Code::ACCESS_ACCEPT, request.id());
+    reply
+        .message_authenticator()
+        .octets(attribute::CLASS, b"gold")
+        .u32(attribute::ACCT_INTERIM_INTERVAL, 60);
+    if let Some(endpoint) = user.strip_suffix(b"@next.example") {
+        // The user name begins with the address of the next LNS.
+        let authenticator = request.authenticator();
+        let password = hide_tunnel_password(NEXT_SECRET, [7, 7], SECRET.as_bytes(), &authenticator);
+        reply
+            .tagged_u24(attribute::TUNNEL_TYPE, 1, TUNNEL_TYPE_L2TP)
+            .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoint)
+            .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, 1, b"wholesale")
+            .tagged_octets(attribute::TUNNEL_PASSWORD, 1, &password.expect("short"));
+    }
+    // A name like `ada+192.0.2.9+2001:db8::/56` lists the addresses to assign. A /64 is the link prefix.
+    for part in String::from_utf8_lossy(user).split('+').skip(1) {
+        if let Ok(address) = part.parse::<std::net::Ipv4Addr>() {
+            reply.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
+        } else if let Ok(net) = part.parse::<ipnet::Ipv4Net>() {
+            reply
+                .ipv4(attribute::FRAMED_IP_ADDRESS, net.addr())
+                .ipv4(attribute::FRAMED_IP_NETMASK, net.netmask());
+        } else if let Some(route) = part.strip_prefix("route=") {
+            reply.text(attribute::FRAMED_ROUTE, route);
+        } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
+            let kind = match prefix.prefix_len() {
+                64 => attribute::FRAMED_IPV6_PREFIX,
+                _ => attribute::DELEGATED_IPV6_PREFIX,
+            };
+            reply.octets(
+                kind,
+                &[&[0, prefix.prefix_len()][..], &prefix.addr().octets()].concat(),
+            );
+        }
+    }
+    if user.starts_with(b"twin") {
+        reply.octets(attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 77]);
+    }
+    reply
+}

@@ -1,0 +1,192 @@
+//! Tests of site-to-site tunnels between a cluster and a standalone node at the address of node 4.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use holdfast_host::process::Process;
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use crate::fixture::{POOL, Site, stop_all, text};
+
+const BETWEEN: &str = "between two sites";
+
+/// Starts the remote site. `more` can add its own `[[site]]` for the cluster.
+fn start_far(site: &Site, more: &str) -> Process {
+    let (folder, address) = (site.folder.path().display(), site.address(4));
+    let file = site.path("4.toml");
+    let config = format!(
+        "[node]\nname = \"far\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+         [[pool]]\nname = \"p\"\nprefixes = [\"100.66.0.0/24\"]\ndelegated_prefixes = [\"2001:db8:200::/40\"]\n\
+         [[lac]]\nname = \"sites\"\nhost_name = \"*\"\nsecret = \"{BETWEEN}\"\n\
+         [[user]]\nname = \"munich\"\npassword = \"pw\"\nroutes = [\"10.1.0.0/16\"]\n{more}"
+    );
+    fs::write(&file, config).expect("written");
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+    let daemon = site.start(4);
+    site.until("the far end runs", || !list(site, 4, "sessions").is_null());
+    daemon
+}
+
+/// Returns the cluster's `[[site]]` section. Nothing listens at its first endpoint.
+fn line(site: &Site, password: &str, more: &str) -> String {
+    format!(
+        "[[site]]\nname = \"berlin\"\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nuser = \"munich\"\n\
+         password = \"{password}\"\nroutes = [\"10.2.0.0/16\"]\nprefix = true\nkeepalive = \"3s\"\n{more}",
+        site.address(0),
+        site.address(4)
+    )
+}
+
+fn list(site: &Site, node: u8, what: &str) -> Value {
+    let output = site.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
+    serde_json::from_slice(&output.stdout).unwrap_or_default()
+}
+
+/// Returns the first row of `holdfast sites` on a node.
+fn shown(site: &Site, node: u8) -> Value {
+    list(site, node, "sites")[0].clone()
+}
+
+fn ids(row: &Value) -> (Value, Value) {
+    (row["tunnel_id"].clone(), row["session_id"].clone())
+}
+
+#[test]
+fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
+    let site = Site::new();
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, &line(&site, "pw", ""));
+    }
+    let far = start_far(&site, "");
+    let cluster = site.start_three();
+    site.until("the line is up at every node, with a prefix", || {
+        let is_up = |row: Value| row["state"] == "up" && row["prefix"] != "" && row["address"] != "";
+        (1..=3).all(|node| is_up(shown(&site, node)))
+    });
+    let before = shown(&site, 2);
+    assert!(
+        before["address"]
+            .as_str()
+            .is_some_and(|address| address.starts_with("100.66.0.")),
+        "{before}"
+    );
+    let there = list(&site, 4, "sessions");
+    assert_eq!(there[0]["delegated_prefix"], before["prefix"], "{there}");
+
+    // Kill the tunnel's owner.
+    let mut cluster: Vec<Option<Process>> = cluster.into_iter().map(Some).collect();
+    let tunnels = list(&site, 1, "tunnels");
+    let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
+    let rows = tunnels.as_array().expect("a list");
+    let owner = rows
+        .iter()
+        .find(own)
+        .and_then(|row| row["owner"].as_u64())
+        .expect("it has one") as usize;
+    // Without an anycast address, no other node receives the packets for its address, so it is restarted
+    // below.
+    stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
+    let witness = if owner == 1 { 2 } else { 1 };
+    site.until("another node owns it", || {
+        let tunnels = list(&site, witness, "tunnels");
+        let rows = tunnels.as_array().cloned().unwrap_or_default();
+        rows.iter()
+            .filter(own)
+            .any(|row| row["owner"].as_u64() != Some(owner as u64))
+    });
+    cluster[owner - 1] = Some(site.start(owner as u8));
+    // Wait longer than the timeout of three unanswered echoes.
+    std::thread::sleep(std::time::Duration::from_secs(13));
+    let after = shown(&site, witness);
+    assert_eq!(
+        (&after["state"], ids(&after)),
+        (&before["state"], ids(&before)),
+        "{}",
+        site.logs()
+    );
+    let there_now = list(&site, 4, "sessions");
+    assert_eq!(
+        ids(&there[0]),
+        ids(&there_now[0]),
+        "the far end has noticed nothing"
+    );
+    assert_eq!(site.counter(4, "ppp_renegotiations_total"), 0);
+
+    // The remote site loses its state, and is dialled again.
+    stop_all([far], Signal::SIGKILL);
+    fs::remove_dir_all(site.path("4")).expect("its data are there");
+    let _far = start_far(&site, "");
+    site.until("there is a new line", || {
+        let row = shown(&site, witness);
+        row["state"] == "up" && ids(&row) != ids(&before)
+    });
+    stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
+}
+
+#[test]
+fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
+    let site = Site::new();
+    let more = "peer_user = \"berlin\"\n[[lac]]\nname = \"berlin\"\nhost_name = \"far\"\nsecret = \"between two sites\"\n\
+                [[user]]\nname = \"berlin\"\npassword = \"pw\"\n";
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, &line(&site, "guessed", more));
+    }
+    let cluster = site.start_three();
+    let _far = start_far(&site, "");
+    site.until("it is said why the line does not come up", || {
+        let row = shown(&site, 1);
+        row["last_end"]
+            .as_str()
+            .is_some_and(|text| text.contains("the remote site rejected the login"))
+    });
+    for node in 1..=3 {
+        site.edit(node, |text| text.replace("guessed", "pw"));
+    }
+    // The far end dials as well, at about the same time.
+    let back = format!(
+        "[[site]]\nname = \"munich\"\nendpoints = [\"{}\"]\nsecret = \"{BETWEEN}\"\nuser = \"berlin\"\npassword = \"pw\"\npeer_user = \"munich\"\n",
+        site.address(1)
+    );
+    site.edit(4, |text| text.to_owned() + &back);
+    let both = || (shown(&site, 1)["state"].clone(), shown(&site, 4)["state"].clone());
+    let is_one = |both: &(Value, Value)| {
+        (both.0 == "up" && both.1 == "called") || (both.0 == "called" && both.1 == "up")
+    };
+    site.until("one line is up, and both ends know it", || is_one(&both()));
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(is_one(&both()), "{:?}\n{}", both(), site.logs());
+    let sessions = list(&site, 1, "sessions");
+    assert_eq!(sessions.as_array().map(Vec::len), Some(1), "{sessions}");
+    assert!(!text(&site.holdfast(&["sites", "--config", "1.toml"]).stdout).contains("pw"));
+    stop_all(cluster, Signal::SIGTERM);
+}
+
+#[test]
+fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
+    let site = Site::new();
+    for node in 1..=3 {
+        site.configure(
+            node,
+            &[1, 2, 3],
+            POOL,
+            &line(&site, "pw", "call_number = \"0900\"\n"),
+        );
+    }
+    let _far = start_far(&site, "");
+    site.edit(4, |text| {
+        text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]")
+    });
+    let cluster = site.start_three();
+    site.until("the refusal is shown", || {
+        let last_end = shown(&site, 1)["last_end"].to_string();
+        last_end.contains("invalid number, result 6: this LAC may not call this number")
+    });
+    for node in 1..=3 {
+        site.edit(node, |text| text.replace("0900", "0800"));
+    }
+    site.until("the site is up", || shown(&site, 1)["state"] == "up");
+    assert!(site.counter(4, "outgoing_calls_received_total") >= 2);
+    stop_all(cluster, Signal::SIGTERM);
+}

@@ -1,0 +1,339 @@
+//! Tests that send a subscriber's data and LCP echoes to every node, as an ECMP router does regardless of
+//! ownership.
+//!
+//! The nodes have no TUN interfaces, so they answer pings to the gateway address themselves. Each reply is a
+//! downstream packet that enters the cluster at the node that got the ping.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use etherparse::PacketBuilder;
+use holdfast_host::process::Process;
+use holdfast_lab::caller::ScriptedLac;
+use holdfast_protocol::{Secret, SessionId, Settings};
+use nix::sys::signal::Signal;
+
+use crate::fixture::{Site, member};
+
+/// The first address of the pool.
+const GATEWAY: [u8; 4] = [100, 64, 0, 1];
+/// The serial number of the LAC's only call. It is also the subscriber's user name and magic number.
+const SUBSCRIBER: u32 = 1 << 8 | 1;
+/// The number of ping replies that each node must deliver.
+const PINGS: usize = 50;
+
+const IPV4: [u8; 4] = [0xff, 3, 0, 0x21];
+const LCP: [u8; 4] = [0xff, 3, 0xc0, 0x21];
+
+/// A LAC with one call, whose subscriber sends pings.
+pub struct Line {
+    socket: UdpSocket,
+    lac: ScriptedLac,
+    began: Instant,
+    /// The node that receives the LAC's control messages and the subscriber's PPP.
+    pub node: SocketAddr,
+    /// If set, the node that receives the subscriber's PPP instead, because routers may split a tunnel's
+    /// packets.
+    ppp_node: Option<SocketAddr>,
+    /// Disables the subscriber's retransmissions.
+    says_once: bool,
+    /// Drops the subscriber's PPP control frames in both directions.
+    pub deaf: bool,
+    /// The next Ns for upstream data messages, if the LAC requires sequencing.
+    next_ns: u16,
+    /// How often each Ns was received in downstream data messages.
+    numbers: BTreeMap<u16, u32>,
+    /// ICMP sequence numbers of pings that were answered.
+    answered: BTreeSet<u16>,
+    next_ping: u16,
+    /// Identifiers of LCP Echo-Replies.
+    echoes: BTreeSet<u8>,
+}
+
+impl Line {
+    /// Places a call at a node, and waits until the subscriber is online.
+    pub fn dial(site: &Site, node: u8, sequencing: bool) -> Self {
+        let mut line = Self::new(site, node, sequencing);
+        line.until_online(site);
+        line
+    }
+
+    fn new(site: &Site, node: u8, sequencing: bool) -> Self {
+        let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+        socket
+            .set_read_timeout(Some(Duration::from_millis(5)))
+            .expect("a timeout");
+        let settings = Settings {
+            secret: Some(Secret::new(b"hunter2")),
+            ..Settings::default()
+        };
+        let own = socket.local_addr().expect("it is bound");
+        let mut lac = ScriptedLac::new(Duration::ZERO, own, 1, 1, settings);
+        lac.line.sequencing = sequencing;
+        Self {
+            socket,
+            lac,
+            began: Instant::now(),
+            node: l2tp(site, node),
+            ppp_node: None,
+            says_once: false,
+            deaf: false,
+            next_ns: 0,
+            numbers: BTreeMap::new(),
+            answered: BTreeSet::new(),
+            next_ping: 0,
+            echoes: BTreeSet::new(),
+        }
+    }
+
+    fn until_online(&mut self, site: &Site) {
+        site.until("the subscriber is online", || {
+            self.turn();
+            self.is_online()
+        });
+    }
+
+    fn is_online(&self) -> bool {
+        self.lac.line.calls.values().any(|call| call.client.is_up())
+    }
+
+    /// Whether the subscriber's restart timer has expired.
+    fn is_overdue(&self) -> bool {
+        let mut timers = self
+            .lac
+            .line
+            .calls
+            .values()
+            .filter_map(|call| call.client.poll_timeout());
+        timers.any(|at| at <= self.began.elapsed())
+    }
+
+    pub fn turn(&mut self) {
+        let mut buffer = [0; 2048];
+        // An error is a timeout, or an ICMP error from a killed node.
+        if let Ok((length, _)) = self.socket.recv_from(&mut buffer) {
+            self.receive(&buffer[..length]);
+        }
+        let now = self.began.elapsed();
+        self.lac.line.connection.handle_timeout(now);
+        self.lac.settle(now);
+        while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
+            self.send(self.node, &datagram);
+        }
+        let mut frames = Vec::new();
+        for call in self.lac.line.calls.values_mut().filter(|_| !self.deaf) {
+            if !self.says_once {
+                call.client.handle_timeout(now);
+            }
+            frames.append(&mut call.client.out);
+        }
+        for frame in frames {
+            self.send_frame(self.ppp_node.unwrap_or(self.node), &frame);
+        }
+    }
+
+    fn receive(&mut self, datagram: &[u8]) {
+        let now = self.began.elapsed();
+        if datagram[0] & 0x80 != 0 {
+            return self.lac.handle_input(now, datagram);
+        }
+        assert_eq!(
+            datagram[0] & 0x08 != 0,
+            self.lac.line.sequencing,
+            "{datagram:02x?}"
+        );
+        let session = u16::from_be_bytes([datagram[4], datagram[5]]);
+        let frame = if self.lac.line.sequencing {
+            let ns = u16::from_be_bytes([datagram[6], datagram[7]]);
+            *self.numbers.entry(ns).or_default() += 1;
+            &datagram[10..]
+        } else {
+            &datagram[6..]
+        };
+        match frame.split_at_checked(4) {
+            Some((header, packet)) if header == IPV4 => {
+                self.answered.insert(u16::from_be_bytes([packet[26], packet[27]]));
+            }
+            Some((header, packet)) if header == LCP && packet[0] == 10 => {
+                self.echoes.insert(packet[1]);
+            }
+            _ if self.deaf => {}
+            _ => {
+                let session = SessionId::new(session).expect("a session of ours");
+                self.lac.call(session).client.handle_input(now, frame);
+            }
+        }
+    }
+
+    /// Sends a datagram and ignores errors, because the node may have been killed.
+    fn send(&self, node: SocketAddr, datagram: &[u8]) {
+        let _ = self.socket.send_to(datagram, node);
+    }
+
+    fn send_frame(&mut self, node: SocketAddr, frame: &[u8]) {
+        let peer = self.lac.first().peer.expect("the call was answered");
+        let tunnel = self.lac.line.connection.peer().tunnel;
+        let tunnel = tunnel.expect("the tunnel is up").get().to_be_bytes();
+        let mut datagram = vec![0, 2, tunnel[0], tunnel[1]];
+        datagram.extend(peer.get().to_be_bytes());
+        if self.lac.line.sequencing {
+            datagram[0] = 0x08;
+            datagram.extend(self.next_ns.to_be_bytes());
+            datagram.extend([0, 0]);
+            self.next_ns = self.next_ns.wrapping_add(1);
+        }
+        datagram.extend(frame);
+        self.send(node, &datagram);
+    }
+
+    /// Sends a ping to the gateway through `node`, and returns its sequence number.
+    fn ping(&mut self, node: SocketAddr) -> u16 {
+        let address = self.lac.first().client.address().octets();
+        self.next_ping += 1;
+        let mut frame = IPV4.to_vec();
+        PacketBuilder::ipv4(address, GATEWAY, 64)
+            .icmpv4_echo_request(1, self.next_ping)
+            .write(&mut frame, b"ping")
+            .expect("a vector takes it");
+        self.send_frame(node, &frame);
+        self.next_ping
+    }
+
+    /// Whether the LNS has cleared the call.
+    pub fn is_over(&self) -> bool {
+        self.lac.first().over
+    }
+
+    pub fn hang_up(&mut self) {
+        let session = *self.lac.line.calls.keys().next().expect("a call");
+        let now = self.began.elapsed();
+        self.lac.hang_up(now, session);
+    }
+
+    /// Waits until the LNS has acknowledged all control messages of the LAC.
+    pub fn until_quiet(&mut self, site: &Site) {
+        site.until("the LNS has heard all", || {
+            self.turn();
+            let progress = self.lac.line.connection.progress();
+            progress.queued == progress.acknowledged
+        });
+    }
+
+    /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
+    /// pings so far.
+    pub fn ping_evenly(&mut self, site: &Site, nodes: &[u8]) -> u32 {
+        self.ping_all(site, nodes);
+        site.until("all pings are answered", || {
+            self.turn();
+            self.answered.len() == usize::from(self.next_ping)
+        });
+        u32::from(self.next_ping)
+    }
+
+    /// Pings through these nodes in turn until each has delivered [`PINGS`] more replies.
+    fn ping_all(&mut self, site: &Site, nodes: &[u8]) {
+        let mut sent: BTreeMap<u8, BTreeSet<u16>> =
+            nodes.iter().map(|node| (*node, BTreeSet::new())).collect();
+        site.until("pings by all nodes are answered", || {
+            for (node, pings) in &mut sent {
+                for _ in 0..5 {
+                    pings.insert(self.ping(l2tp(site, *node)));
+                }
+            }
+            for _ in 0..5 * nodes.len() {
+                self.turn();
+            }
+            let answered = |pings: &BTreeSet<u16>| pings.intersection(&self.answered).count();
+            sent.values().all(|pings| answered(pings) >= PINGS)
+        });
+    }
+
+    /// Asserts that at least `at_least` data messages have arrived, each with a different Ns.
+    pub fn check_numbers(&self, at_least: usize) {
+        let twice: Vec<_> = self.numbers.iter().filter(|(_, count)| **count > 1).collect();
+        assert!(twice.is_empty(), "Ns that were given twice: {twice:?}");
+        assert!(self.numbers.len() >= at_least, "{}", self.numbers.len());
+    }
+}
+
+pub fn l2tp(site: &Site, node: u8) -> SocketAddr {
+    format!("{}:1701", site.address(node))
+        .parse()
+        .expect("an address")
+}
+
+#[test]
+fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_sends_it() {
+    let site = Site::new();
+    let mut daemons: Vec<Process> = site.start_three().into();
+    let mut line = Line::dial(&site, 1, true);
+    line.ping_all(&site, &[1, 2, 3]);
+    line.check_numbers(3 * PINGS);
+    assert!(
+        line.numbers.keys().all(|ns| *ns < 4096),
+        "the first owner's block"
+    );
+    for (dead, living) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
+        let before = line.numbers.len();
+        daemons.remove(dead - 1).stop(Signal::SIGKILL);
+        living.iter().for_each(|node| site.until_whole(*node, &living));
+        line.node = l2tp(&site, living[0]);
+        line.ping_all(&site, &living);
+        line.check_numbers(before + 2 * PINGS);
+        daemons.insert(dead - 1, site.start(dead as u8));
+        living.iter().for_each(|node| {
+            site.until("it is back", || {
+                member(&site.status(*node), dead as u8, "state") == "alive"
+            })
+        });
+        line.ping_all(&site, &[1, 2, 3]);
+        line.check_numbers(before + 5 * PINGS);
+    }
+    assert!(line.numbers.keys().any(|ns| *ns >= 4096), "a later owner's block");
+}
+
+/// Two of the three nodes are suspended, so there is no failover, and the third node must answer on its own.
+#[test]
+fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
+    let site = Site::new();
+    let daemons: Vec<Process> = site.start_three().into();
+    let mut line = Line::dial(&site, 1, false);
+    line.ping_all(&site, &[2]);
+    for stopped in [1, 3] {
+        daemons[stopped - 1].signal(Signal::SIGSTOP).unwrap();
+    }
+    let (mut id, node) = (0_u8, l2tp(&site, 2));
+    // Wait for more replies than could have been in flight when the owner stopped.
+    site.until("echoes are answered", || {
+        id = id.wrapping_add(1);
+        let echo = [&LCP[..], &[9, id, 0, 8], &SUBSCRIBER.to_be_bytes()].concat();
+        line.send_frame(node, &echo);
+        line.turn();
+        line.echoes.len() > 10
+    });
+}
+
+/// The first frames directly follow the ICCN, whose acceptance takes a commit, and may reach a node that does
+/// not have the call yet.
+#[test]
+fn s_91_a_subscriber_who_says_everything_once_comes_online_wherever_it_arrives() {
+    let site = Site::new();
+    let _daemons = site.start_three();
+    let stalls = || (1..=3).map(|node| site.stalls(node)).sum::<u64>();
+    for node in [1, 2, 3] {
+        let before = stalls();
+        let mut line = Line::new(&site, 1, false);
+        (line.says_once, line.ppp_node) = (true, Some(l2tp(&site, node)));
+        site.until("the subscriber is online", || {
+            line.turn();
+            // Only a stall of the machine excuses a lost frame.
+            if line.says_once && line.is_overdue() {
+                line.says_once = stalls() == before;
+            }
+            line.is_online()
+        });
+        line.hang_up();
+        line.until_quiet(&site);
+    }
+}

@@ -1,0 +1,202 @@
+//! Tests of tunnel switching. The next LNS is a standalone node at the address of node 4.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use holdfast_config::radius_attributes::dictionary::attribute;
+use holdfast_host::process::Process;
+use holdfast_protocol::CallEnd;
+use holdfast_protocol::avp::ResultCode;
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use crate::fixture::{POOL, SECRET, Site, stop_all, text};
+use crate::mock_radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
+use crate::subscriber_traffic::Line;
+use crate::test_lac::connect_lac;
+
+pub mod mocks;
+pub mod next_lns;
+
+/// The address pool of the next LNS.
+const NEXT_POOL: &str = "100.66.0.0/24";
+const BETWEEN: &str = "between two LNSs";
+
+/// Starts the next LNS, which is not a member of the cluster.
+fn start_next(site: &Site, pool: &str) -> Process {
+    let (folder, address) = (site.folder.path().display(), site.address(4));
+    let file = site.path("4.toml");
+    let config = format!(
+        "[node]\nname = \"next\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+         [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
+         [[lac]]\nname = \"resellers\"\nhost_name = \"wholesale\"\nsecret = \"{BETWEEN}\"\n\
+         [ppp]\nauth = [\"pap\"]\n{}[[user]]\nname = \"ada@shop.example\"\npassword = \"pw\"\n\
+         [[user]]\nname = \"{address}@next.example\"\npassword = \"pw\"\n",
+        site.users()
+    );
+    fs::write(&file, config).expect("written");
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+    let daemon = site.start(4);
+    site.until("the other LNS runs", || !sessions(site, 4).is_null());
+    daemon
+}
+
+/// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
+fn forward(site: &Site, whose: &str) -> String {
+    format!(
+        "[[forward]]\nname = \"shops\"\n{whose}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nhost_name = \"wholesale\"\n",
+        site.address(0),
+        site.address(4)
+    )
+}
+
+pub fn sessions(site: &Site, node: u8) -> Value {
+    let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
+    serde_json::from_slice(&output.stdout).unwrap_or_default()
+}
+
+#[test]
+fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
+    let site = Site::new();
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, &forward(&site, "lacs = [\"any\"]"));
+    }
+    let _next = start_next(&site, NEXT_POOL);
+    let cluster = site.start_three();
+    let mut caller = connect_lac(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    for call in 1..=3 {
+        caller.place_call(call);
+    }
+    caller.until("they are online at the other LNS", |caller| {
+        (1..=3).all(|call| {
+            let id = holdfast_protocol::SessionId::new(call).expect("not zero");
+            caller.lac.call(id).client.is_up()
+        })
+    });
+    let there = sessions(&site, 4);
+    let rows = there.as_array().expect("a list");
+    assert_eq!(rows.len(), 3, "{there}");
+    for row in rows {
+        assert_eq!(row["lac"], "wholesale");
+        assert!(
+            row["address"]
+                .as_str()
+                .is_some_and(|address| address.starts_with("100.66.0.")),
+            "{row}"
+        );
+        assert_eq!(row["tx_bits_per_second"], 100_000_000);
+        assert!(
+            row["calling_number"]
+                .as_str()
+                .is_some_and(|number| number.starts_with("030"))
+        );
+    }
+    // The next LNS ends one session, and the LAC receives its result code.
+    let gone = rows[0]["user"].as_str().expect("a name").to_owned();
+    let ended = site.holdfast(&["disconnect", "--user", &gone, "--config", "4.toml"]);
+    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    let id =
+        holdfast_protocol::SessionId::new(gone.parse::<u16>().expect("a number") & 0xff).expect("not zero");
+    caller.until("the LAC hears of it", |caller| caller.lac.call(id).over);
+    let end = caller.lac.call(id).end.clone();
+    assert!(
+        matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)),
+        "{end:?}"
+    );
+    // The other subscribers hang up, which clears their calls at the next LNS.
+    for call in 1..=3 {
+        caller.hang_up(call);
+    }
+    site.until("nobody is left at the other LNS", || {
+        caller.turn();
+        sessions(&site, 4).as_array().is_some_and(Vec::is_empty)
+    });
+    stop_all(cluster, Signal::SIGTERM);
+}
+
+/// When the user name selects the next LNS, this LNS asks for the credentials, and the next LNS continues
+/// from there.
+#[test]
+fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
+    let site = Site::new();
+    let server = Server::start(&site.address(0));
+    let (address, port) = (server.access.ip(), server.access.port());
+    let radius = format!(
+        "[aaa]\nforward = true\nlocal = \"first\"\n\
+         [[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = {}\nsecret = \"{RADIUS_SECRET}\"\n",
+        server.accounting.port()
+    );
+    for node in 1..=3 {
+        let realm = forward(&site, "realms = [\"shop.example\"]");
+        site.configure(node, &[1, 2, 3], POOL, &(radius.clone() + &realm));
+    }
+    let _next = start_next(&site, NEXT_POOL);
+    let cluster = site.start_three();
+    let call = |user: &str| {
+        let target = site.address(1);
+        let mut command = site.command(&["call", &target, "--user", user, "--timeout", "60s"]);
+        let output = command
+            .env("HOLDFAST_CALL_PASSWORD", "pw")
+            .env("HOLDFAST_CALL_SECRET", SECRET)
+            .output();
+        let output = output.expect("the program runs");
+        (
+            output.status.success(),
+            text(&output.stdout) + &text(&output.stderr),
+        )
+    };
+    // Each subscriber pings the gateway address of the next LNS.
+    let by_radius = format!("{}@next.example", site.address(4));
+    for user in ["ada@shop.example", by_radius.as_str()] {
+        let (is_up, said) = call(user);
+        assert!(
+            is_up && said.contains("100.66.0."),
+            "{user}: {said}\n{}",
+            site.logs()
+        );
+    }
+    // The switching cluster sends accounting records for both sessions.
+    site.until("Start and Stop of each, with what he has moved", || {
+        let stops = server.heard(STOP);
+        let has_moved =
+            |stop: &Heard| stop.octets(attribute::ACCT_INPUT_OCTETS, attribute::ACCT_INPUT_GIGAWORDS) > 0;
+        let is_remote = |stop: &Heard| stop.number(attribute::ACCT_AUTHENTIC) == Some(3);
+        server.heard(START).len() >= 2
+            && stops.len() >= 2
+            && stops.iter().all(|stop| has_moved(stop) && is_remote(stop))
+    });
+    let (is_up, said) = call("257");
+    assert!(
+        is_up && said.contains("100.64.0."),
+        "who belongs here stays here: {said}"
+    );
+    // The next LNS rejects an unknown user, and the rejection reaches the caller.
+    let (is_up, said) = call("nobody@shop.example");
+    assert!(!is_up, "{said}");
+    let loops = format!("{}@next.example", site.address(1));
+    let (is_up, _) = call(&loops);
+    assert!(!is_up);
+    site.until("why he is not passed on to ourselves", || {
+        let why = site.holdfast(&["why", &loops, "--config", "2.toml"]);
+        text(&why.stdout).contains("switching loop")
+    });
+    stop_all(cluster, Signal::SIGTERM);
+}
+
+/// The next LNS sends to node 2 whichever node has dialled it, as can happen behind an ECMP router.
+#[test]
+fn s_216_a_lac_that_demands_numbers_has_them_in_a_session_that_is_passed_on() {
+    let site = Site::new();
+    let source = format!("lacs = [\"any\"]\nsource = \"{}\"", site.address(2));
+    for node in 1..=3 {
+        site.configure(node, &[1, 2, 3], POOL, &forward(&site, &source));
+    }
+    let _next = start_next(&site, POOL);
+    let cluster = site.start_three();
+    let mut line = Line::dial(&site, 1, true);
+    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    line.check_numbers(pings as usize);
+    stop_all(cluster, Signal::SIGTERM);
+}

@@ -1,0 +1,312 @@
+//! Tunnel switching with LNSs that answer from another port, restart or refuse, and the limits of a switched session. The node under test
+//! is node 4, standalone.
+
+use std::fs;
+use std::net::UdpSocket;
+use std::os::unix::fs::PermissionsExt;
+use std::time::SystemTime;
+
+use holdfast_aaa::radius::{Builder, Packet};
+use holdfast_config::radius_attributes::dictionary::vendor::MIKROTIK;
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
+use holdfast_host::process::{PATIENCE, Process};
+use holdfast_lab::caller::ConnectedLac;
+use holdfast_lns::terminate_cause;
+use holdfast_protocol::Secret;
+use nix::sys::signal::Signal;
+
+use super::mocks::{Accepting, Lns};
+use super::sessions;
+use crate::fixture::{POOL, SECRET, Site, text};
+use crate::mock_radius::{SECRET as RADIUS_SECRET, START, STOP, Server};
+use crate::test_lac::connect_lac;
+
+/// The user of the first call.
+const USER: &str = "257";
+const MIKROTIK_RATE_LIMIT: u8 = 8;
+
+pub fn start(site: &Site, sections: &str) -> Process {
+    let (folder, address) = (site.folder.path().display(), site.address(4));
+    let file = site.path("4.toml");
+    let config = format!(
+        "[node]\nname = \"test\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+         [[pool]]\nname = \"p\"\nprefixes = [\"{POOL}\"]\n\
+         [[lac]]\nname = \"any\"\nhost_name = \"*\"\nsecret = \"{SECRET}\"\n[ppp]\nauth = [\"pap\"]\n{sections}"
+    );
+    fs::write(&file, config).expect("written");
+    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+    let daemon = site.start(4);
+    site.until("the node runs", || !sessions(site, 4).is_null());
+    daemon
+}
+
+fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
+    format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
+}
+
+pub fn lac(site: &Site) -> ConnectedLac {
+    let mut caller = connect_lac(&site.address(4), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    caller
+}
+
+/// A node whose RADIUS server switches every user to `endpoints`.
+struct Ordered {
+    accounting: Server,
+    _access: Accepting,
+    daemon: Process,
+}
+
+impl Ordered {
+    fn start(site: &Site, endpoints: String, more: fn(&mut Builder)) -> Self {
+        let (ip, own) = (site.address(0), site.address(4));
+        let accounting = Server::start(&ip);
+        let access = Accepting::start(&ip, move |reply| {
+            more(reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoints.as_bytes()));
+        });
+        let sections = format!(
+            "[aaa]\nforward = true\n\
+             [[radius]]\naddress = \"{ip}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{RADIUS_SECRET}\"\n\
+             [coa]\nlisten = [\"{own}:3799\"]\n[[coa_client]]\naddress = \"{ip}\"\nsecret = \"{RADIUS_SECRET}\"\n",
+            access.port,
+            accounting.accounting.port()
+        );
+        Self {
+            accounting,
+            _access: access,
+            daemon: start(site, &sections),
+        }
+    }
+
+    /// Waits for the Stop of the first session.
+    fn terminate_cause(&self, caller: &mut ConnectedLac) -> Option<u32> {
+        caller.until("the Stop is sent", |_| !self.accounting.heard(STOP).is_empty());
+        self.accounting.heard(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
+    }
+}
+
+/// Sends a request about [`USER`], and returns the code of the answer and its Error-Cause.
+pub fn request(
+    site: &Site,
+    code: Code,
+    fill: impl FnOnce(&mut Builder) -> &mut Builder,
+) -> (Code, Option<u32>) {
+    let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+    let mut builder = Builder::new(code, 1);
+    fill(builder.message_authenticator())
+        .u32(attribute::EVENT_TIMESTAMP, now as u32)
+        .text(attribute::USER_NAME, USER);
+    let request = builder.finish_request(RADIUS_SECRET.as_bytes()).expect("it fits");
+    socket.send_to(&request, (site.address(4), 3799)).expect("sent");
+    let mut buffer = [0; 4096];
+    let length = socket.recv(&mut buffer).expect("an answer");
+    let answer = Packet::parse(&buffer[..length]).expect("well-formed");
+    let cause = answer.first(attribute::ERROR_CAUSE);
+    (answer.code(), cause.and_then(|cause| cause.u32().ok()))
+}
+
+pub fn until_why_says(site: &Site, words: &str) {
+    site.until(words, || {
+        text(&site.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
+    });
+}
+
+#[test]
+fn the_port_of_the_sccrp_is_kept_and_its_tunnel_reused_after_a_crash() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), true);
+    let daemon = start(&site, &forward_to(lns.address, ""));
+    let mut caller = lac(&site);
+    caller.place_call(1);
+    caller.until("the first call is switched", |_| lns.state().calls == 1);
+    drop(daemon);
+    let daemon = start(&site, &forward_to(lns.address, ""));
+    caller.place_call(2);
+    caller.until("the second call is switched", |_| lns.state().calls == 2);
+    assert_eq!(lns.state().dialled, 1);
+    daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_site_is_dialled_by_name_and_may_answer_from_another_port() {
+    let site = Site::new();
+    let lns = Lns::start("127.0.0.1", true);
+    let line = format!(
+        "[[site]]\nname = \"far\"\nendpoints = [\"localhost:{}\"]\nuser = \"us\"\npassword = \"pw\"\n",
+        lns.address.port()
+    );
+    let daemon = start(&site, &line);
+    site.until("the call is connected", || lns.state().calls == 1);
+    // Long enough for the node to close the tunnel if it wrongly treats the endpoint as removed.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(lns.state().dialled, 1, "{}", site.log(4));
+    assert!(!site.log(4).contains("another LNS is closed"), "{}", site.log(4));
+    daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let daemon = start(&site, &forward_to(lns.address, ""));
+    let mut caller = lac(&site);
+    caller.place_call(1);
+    caller.until("the first call is switched", |_| lns.state().calls == 1);
+    lns.state().tunnels.clear();
+    let second = caller.place_call(2);
+    caller.until("the second call is switched or cleared", |caller| {
+        lns.state().calls == 2 || caller.lac.call(second).over
+    });
+    assert_eq!(lns.state().calls, 2, "{}", site.log(4));
+    drop(daemon);
+}
+
+#[test]
+fn an_lns_with_another_secret_is_not_dialled_for_every_call() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    lns.state().secret = Some(Secret::new("theirs"));
+    let daemon = start(&site, &forward_to(lns.address, "secret = \"ours\"\n"));
+    let mut caller = lac(&site);
+    for call in 1..=20 {
+        let id = caller.place_call(call);
+        caller.until("the call is cleared", |caller| caller.lac.call(id).over);
+    }
+    let dialled = lns.state().dialled;
+    assert!((1..10).contains(&dialled), "{dialled} tunnels\n{}", site.log(4));
+    assert!(site.counter(4, "lns_held_down_total") > 0);
+    assert!(site.log(4).contains("the secret is wrong"), "{}", site.log(4));
+    daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn lnss_in_one_list_share_the_load_and_the_backup_gets_none() {
+    let site = Site::new();
+    let [a, b, backup] = [1, 2, 3].map(|node| Lns::start(&site.address(node), false));
+    let node = Ordered::start(
+        &site,
+        format!("{},{}/{}", a.address, b.address, backup.address),
+        |_| {},
+    );
+    let mut caller = lac(&site);
+    let calls = || [&a, &b, &backup].map(|lns| lns.state().calls);
+    for call in 1..=6 {
+        caller.place_call(call);
+        caller.until("the call is switched", |_| calls().iter().sum::<u16>() == call);
+    }
+    assert_eq!(calls(), [3, 3, 0]);
+    node.daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_name_without_a_usable_address_clears_the_call() {
+    let site = Site::new();
+    // It resolves without a DNS server, to the address of the LAC.
+    let node = Ordered::start(&site, "localhost".to_owned(), |_| {});
+    let mut caller = lac(&site);
+    let call = caller.place_call(1);
+    caller.until("the call is cleared", |caller| caller.lac.call(call).over);
+    assert!(!caller.lac.call(call).client.is_up());
+    until_why_says(&site, "switching loop");
+    node.daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn the_idle_timeout_ends_a_switched_session() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let node = Ordered::start(&site, lns.address.to_string(), |reply| {
+        reply.u32(attribute::IDLE_TIMEOUT, 2);
+    });
+    let mut caller = lac(&site);
+    caller.place_call(1);
+    assert_eq!(
+        node.terminate_cause(&mut caller),
+        Some(terminate_cause::IDLE_TIMEOUT)
+    );
+    site.until("the log names the user who went online and offline", || {
+        let log = site.log(4);
+        let has = |what| {
+            log.lines()
+                .any(|line| line.contains(what) && line.contains(&format!("user={USER}")))
+        };
+        has("subscriber online") && has("subscriber offline")
+    });
+    node.daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_coa_request_sets_the_session_timeout_which_survives_a_crash_and_cannot_set_a_rate_limit() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let mut node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let mut caller = lac(&site);
+    caller.place_call(1);
+    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    let rate_limit = request(&site, Code::COA_REQUEST, |request| {
+        request.vendor(MIKROTIK, MIKROTIK_RATE_LIMIT, b"1M/1M")
+    });
+    assert_eq!(rate_limit, (Code::COA_NAK, Some(401)));
+    let timeout = request(&site, Code::COA_REQUEST, |request| {
+        request.u32(attribute::SESSION_TIMEOUT, 4)
+    });
+    assert_eq!(timeout, (Code::COA_ACK, None));
+    drop(node.daemon);
+    node.daemon = site.start(4);
+    assert_eq!(
+        node.terminate_cause(&mut caller),
+        Some(terminate_cause::SESSION_TIMEOUT)
+    );
+    node.daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let mut caller = lac(&site);
+    let call = caller.place_call(1);
+    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    let answer = request(&site, Code::DISCONNECT_REQUEST, |request| request);
+    assert_eq!(answer, (Code::DISCONNECT_ACK, None));
+    assert_eq!(
+        node.terminate_cause(&mut caller),
+        Some(terminate_cause::ADMIN_RESET)
+    );
+    caller.until("both calls are cleared", |caller| {
+        let is_empty = lns
+            .state()
+            .tunnels
+            .values()
+            .all(|(tunnel, _)| tunnel.call_count() == 0);
+        is_empty && caller.lac.call(call).over
+    });
+    node.daemon.stop(Signal::SIGTERM);
+}
+
+#[test]
+fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
+    let site = Site::new();
+    let lns = Lns::start(&site.address(1), false);
+    let node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let mut caller = lac(&site);
+    let call = caller.place_call(1);
+    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    let before = site.counter(4, "control_received_total");
+    let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
+    let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");
+    subscriber.client.out.extend([terminate_request]);
+    caller.until("the node has handled a later message", |_| {
+        site.counter(4, "control_received_total") > before + 1
+    });
+    caller.hang_up(1);
+    assert_eq!(
+        node.terminate_cause(&mut caller),
+        Some(terminate_cause::USER_REQUEST)
+    );
+    node.daemon.stop(Signal::SIGTERM);
+}

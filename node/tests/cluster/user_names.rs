@@ -1,0 +1,75 @@
+//! Unusual user names in the lists, and as arguments of the commands.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
+use holdfast_ppp_client::Client;
+use serde_json::Value;
+
+use crate::fixture::{Site, text};
+use crate::mock_radius::{SECRET, Server};
+use crate::test_lac::connect_lac;
+
+#[test]
+fn json_has_names_as_sent_and_each_finds_its_session_again() {
+    let site = Site::new();
+    let radius = Server::start(&site.address(0));
+    let _daemons = site.start_three();
+    let (address, port) = (radius.access.ip(), radius.access.port());
+    site.edit(1, |text| {
+        format!("{text}[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n")
+    });
+    let mut caller = connect_lac(&site.address(1), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let long = "x".repeat(253);
+    let users = ["d'arcy", "jürgen", r"CORP\kim", "=1+1", "a\u{1b}[2J", &long];
+    for (call, user) in (1..).zip(users) {
+        let call = caller.place_call(call);
+        caller.lac.call(call).client = Client::new(user, call.get().into());
+        caller.until(user, |caller| caller.lac.line.calls[&call].client.is_up());
+    }
+    let ask = |args: &[&str]| text(&site.holdfast(&[args, &["--config", "1.toml"]].concat()).stdout);
+    let json =
+        |args: &[&str]| serde_json::from_str::<Value>(&ask(&[args, &["--json"]].concat())).expect("JSON");
+    for user in users {
+        for option in ["--user", "--find"] {
+            let found = json(&["sessions", option, user]);
+            assert_eq!((&found[0]["user"], &found[1]), (&user.into(), &Value::Null));
+        }
+        assert_eq!(json(&["session", user])["user"], user);
+        for command in [
+            json(&["why", user]),
+            serde_json::from_str(&ask(&["export", user])).expect("JSON"),
+        ] {
+            assert_eq!(command["sessions"][0]["user"], user);
+        }
+        caller.turn();
+    }
+
+    let (table, csv) = (ask(&["sessions"]), ask(&["sessions", "--csv"]));
+    for list in [&table, &csv] {
+        let shown = ["d'arcy", "jürgen", r"CORP\kim", r"a\x{1b}[2J"];
+        assert!(shown.iter().all(|name| list.contains(name)), "{list}");
+    }
+    assert!(
+        csv.contains(",'=1+1,") && csv.lines().count() == 1 + users.len(),
+        "{csv}"
+    );
+    for (list, column) in [
+        (&["sessions"][..], "user"),
+        (&["tunnels"], "host_name"),
+        (&["sites"], "endpoint"),
+        (&["pools"], "in_use"),
+        (&["cluster", "status"], "sessions"),
+    ] {
+        let csv = ask(&[list, &["--csv"]].concat());
+        let header = csv.lines().next().unwrap_or_default();
+        assert!(header.split(',').any(|name| name == column), "{list:?}: {csv}");
+    }
+
+    assert_eq!(json(&["disconnect", "--user", r"a\x{1b}[2J"])["sessions"], 1);
+    let mut latin1 = site.command(&["disconnect", "--config", "1.toml", "--user"]);
+    let output = latin1.arg(OsStr::from_bytes(b"j\xfcrgen")).output();
+    let said = text(&output.expect("the program runs").stderr);
+    assert!(said.contains(r"j\x{fc}rgen is not online"), "{said}");
+}

@@ -1,0 +1,425 @@
+//! Access control for every HTTP route: rate and size limits, authentication, CSRF protection, the role check
+//! and the audit log.
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{self, Bytes};
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use axum::http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
+use holdfast_config::{AccountConfig, Role};
+use holdfast_io::clock;
+use holdfast_management::api::ErrorCode;
+use holdfast_monitoring::http::connections::CLIENT_TIMEOUT;
+use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use holdfast_telemetry::throttled;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::error::{Failure, Result};
+use super::keyring::Claim;
+use super::server::Connection;
+use super::throttle::{Rate, Throttle};
+use super::{Web, audit, credentials};
+
+const LOG_TARGET: &str = "holdfast::web::guard";
+
+/// The cookie of a console login.
+pub const LOGIN_COOKIE: &str = "holdfast_login";
+/// The form field with the CSRF token, which proves that the form comes from the console.
+pub const CSRF_FIELD: &str = "csrf";
+
+const BODY_BYTES_MAX: usize = 8 * 1024;
+/// The maximum number of concurrent requests of each kind: queries, commands and signed links. Further
+/// requests wait.
+const RUNNING_MAX: usize = 8;
+const STREAMS_MAX: usize = 32;
+/// The limit on failed logins for one account name from one address.
+const FAILURES: Rate = Rate {
+    interval: Duration::from_secs(60),
+    burst: 5,
+};
+/// The limit on failed logins per account name, and also per address. It is high enough that a single address
+/// cannot lock out an account.
+const FAILURES_IN_ALL: Rate = Rate {
+    interval: Duration::from_secs(10),
+    burst: 30,
+};
+
+/// The rate limiters and concurrency limits for HTTP requests.
+#[derive(Debug)]
+pub struct Limits {
+    /// The limiters are separate, so that unauthenticated clients cannot use up an account's quota.
+    accounts: Throttle,
+    links: Throttle,
+    strangers: Throttle,
+    failures: Throttle,
+    queries: Arc<Semaphore>,
+    commands: Arc<Semaphore>,
+    link_queries: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+    password_checks: Arc<Semaphore>,
+}
+
+/// The access rule of a route.
+#[derive(Clone, Copy, Debug)]
+pub struct Access {
+    /// The minimum role. `None` if the route needs no account.
+    pub role: Option<Role>,
+    /// Whether each request is written to the audit log.
+    pub is_logged: bool,
+    pub client: Client,
+}
+
+/// The kind of client that a route serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Client {
+    /// A page of the console.
+    Browser,
+    /// A route of the API.
+    Program,
+    /// A signed link. Its handler checks the signature, limits the rate and writes the audit log.
+    Customer,
+}
+
+/// The authenticated account of a request. Handlers read it from the request's extensions.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    pub account: AccountConfig,
+    /// The console login. `None` if the request used an API token.
+    pub login: Option<Login>,
+    /// The value of [`CSRF_FIELD`].
+    pub csrf_token: String,
+}
+
+/// The content of [`LOGIN_COOKIE`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Login {
+    /// The account's logout count at the time of this login. A later logout invalidates the login.
+    pub logouts: u64,
+}
+
+impl Claim for Login {
+    const PURPOSE: &str = "login";
+}
+
+impl Limits {
+    pub fn new(metrics: &Metrics) -> Self {
+        metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
+        metrics.set_limit(Limit::WebLoginFailures, FAILURES.burst.into());
+        metrics.set_limit(Limit::WebStreams, STREAMS_MAX as u64);
+        Self {
+            accounts: Throttle::default(),
+            links: Throttle::default(),
+            strangers: Throttle::default(),
+            failures: Throttle::default(),
+            queries: Arc::new(Semaphore::new(RUNNING_MAX)),
+            commands: Arc::new(Semaphore::new(RUNNING_MAX)),
+            link_queries: Arc::new(Semaphore::new(RUNNING_MAX)),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            password_checks: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+impl Web {
+    /// Runs the handler of a request that `access` permits.
+    pub async fn admit(&self, access: Access, request: Request, next: Next) -> Result<Response> {
+        let (mut parts, body) = request.into_parts();
+        let connection = connection(&parts);
+        let caller = self.authenticate(&parts.headers);
+        match &caller {
+            Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
+            // Customers share the address of their portal, so only invalid links are charged to that address.
+            Err(_) if access.client == Client::Customer => {}
+            Err(_) => self.limit_stranger(connection.client)?,
+        }
+        let (body, is_query) = (self.read(body).await?, parts.method.is_safe());
+        let Some(role) = access.role else {
+            if !is_query {
+                self.refuse_other_site(&parts.headers)?;
+            }
+            let handler = next.run(Request::from_parts(parts, body.into()));
+            return match access.client {
+                Client::Customer => to_the_end(&self.limits.link_queries, handler).await,
+                Client::Browser | Client::Program => Ok(handler.await),
+            };
+        };
+        let caller = caller.inspect_err(|_| self.note_wrong_token(&parts))?;
+        let entry = audit::Entry::of(&caller, &parts, &body);
+        let verdict = self.refuse_forgery(access, &parts, &caller, &body);
+        let verdict = verdict.and_then(|()| self.require(&caller, role, &entry.request));
+        verdict.inspect_err(|failure| entry.refused(&failure.error.message))?;
+        if access.is_logged {
+            entry.accepted();
+        }
+        let turns = if is_query {
+            &self.limits.queries
+        } else {
+            &self.limits.commands
+        };
+        parts.extensions.insert(caller);
+        let handler = next.run(Request::from_parts(parts, body.into()));
+        connection.slot.protecting(to_the_end(turns, handler)).await
+    }
+
+    /// Authenticates a request by its bearer token, or else by its login cookie.
+    pub fn authenticate(&self, headers: &HeaderMap) -> Result<Caller> {
+        let config = self.config();
+        let refusal = |text| Failure::new(ErrorCode::Unauthenticated, text);
+        let caller = |account: &AccountConfig, login, csrf_token| Caller {
+            account: account.clone(),
+            login,
+            csrf_token,
+        };
+        if let Some(header) = headers.get(AUTHORIZATION) {
+            let token = header.to_str().ok().and_then(|text| text.split_once(' '));
+            let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+            let account = token.and_then(|(_, token)| credentials::by_token(&config.accounts, token.trim()));
+            let wrong =
+                "no [[account]] has this token; create one with \"holdfast account token\" and reload";
+            return Ok(caller(
+                account.ok_or_else(|| refusal(wrong))?,
+                None,
+                String::new(),
+            ));
+        }
+        let cookie = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
+        match self.keyring.verify::<Login>(&config, cookie) {
+            Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => {
+                Ok(caller(account, Some(login), credentials::sha256(cookie)))
+            }
+            _ => Err(refusal(
+                "log in, or send a token in the header \"Authorization: Bearer TOKEN\"",
+            )),
+        }
+    }
+
+    /// Returns an error that names `action` if the caller's role is below `role`.
+    pub fn require(&self, caller: &Caller, role: Role, action: &str) -> Result<()> {
+        let AccountConfig { name, role: own, .. } = &caller.account;
+        if *own >= role {
+            return Ok(());
+        }
+        self.metrics().count(Counter::WebForbidden);
+        let text = format!(
+            "{action} requires the role {}, but the account {name} has the role {}",
+            role.name(),
+            own.name()
+        );
+        Err(Failure::new(ErrorCode::NotAllowed, text))
+    }
+
+    /// Rate-limits a request through a signed link. All links of an account share one limit, which is
+    /// separate from the account's own.
+    pub fn limit_link_rate(&self, account: &AccountConfig) -> Result<()> {
+        self.limit_rate(&self.limits.links, &account.name)
+    }
+
+    /// Rate-limits an unauthenticated request by its source address.
+    pub fn limit_stranger(&self, client: IpAddr) -> Result<()> {
+        self.limit_rate(&self.limits.strangers, network(client))
+    }
+
+    fn limit_rate(&self, throttle: &Throttle, key: impl std::hash::Hash) -> Result<()> {
+        let per_second = self
+            .config()
+            .web
+            .as_ref()
+            .map_or(1, |web| web.requests_per_second);
+        self.metrics().set_limit(Limit::WebRequestRate, per_second.into());
+        let rate = Rate {
+            interval: Duration::from_secs(1) / per_second,
+            burst: 2 * per_second,
+        };
+        throttle.take(clock::since_boot(), key, rate).map_err(|wait| {
+            self.metrics().hit(Limit::WebRequestRate);
+            Failure::rate_limited(
+                &format!("the limit is {per_second} requests per second ([web] requests_per_second)"),
+                wait,
+            )
+        })
+    }
+
+    /// Verifies a login and returns its account. Failed attempts are rate-limited.
+    pub async fn check_password(
+        &self,
+        client: IpAddr,
+        name: &str,
+        password: String,
+    ) -> Result<AccountConfig> {
+        let (from, failures) = (Some(network(client)), &self.limits.failures);
+        let keys = [
+            ((from, Some(name)), FAILURES),
+            ((from, None), FAILURES_IN_ALL),
+            ((None, Some(name)), FAILURES_IN_ALL),
+        ];
+        let refund = |keys: &[_]| keys.iter().for_each(|(key, rate)| failures.refund(key, *rate));
+        // An attempt counts as a failure until it has succeeded, so that parallel attempts gain nothing.
+        for (taken, (key, rate)) in keys.iter().enumerate() {
+            if let Err(wait) = failures.take(clock::since_boot(), key, *rate) {
+                refund(&keys[..taken]);
+                self.metrics().hit(Limit::WebLoginFailures);
+                return Err(Failure::rate_limited("there were too many failed logins", wait));
+            }
+        }
+        let account = self.config().account(name).cloned();
+        let hash = account.as_ref().and_then(|account| account.password_hash.clone());
+        let check = move || credentials::is_password(hash.as_ref(), password.as_bytes());
+        let is_right = to_the_end(&self.limits.password_checks, async {
+            tokio::task::spawn_blocking(check).await
+        });
+        let is_right = is_right.await?.unwrap_or(false);
+        // Do not log an unknown name, because it may be a password typed into the wrong field.
+        let operator = Escaped(if account.is_some() {
+            name.as_bytes()
+        } else {
+            b"(unknown)"
+        });
+        let Some(account) = account.filter(|_| is_right) else {
+            self.metrics().count(Counter::WebLoginsFailed);
+            throttled!(warn, target: LOG_TARGET, %operator, %client, "a login to the console failed");
+            return Err(Failure::new(
+                ErrorCode::Unauthenticated,
+                "the name or the password is wrong",
+            ));
+        };
+        refund(&keys);
+        audit::logged_in(name, client);
+        Ok(account)
+    }
+
+    /// Acquires one of the limited permits for event streams.
+    pub fn place_for_stream(&self) -> Result<OwnedSemaphorePermit> {
+        self.limits.streams.clone().try_acquire_owned().map_err(|_| {
+            self.metrics().hit(Limit::WebStreams);
+            Failure::new(
+                ErrorCode::Unavailable,
+                format!("{STREAMS_MAX} streams are open on this node; close one, or use another node"),
+            )
+        })
+    }
+
+    /// Refuses a cross-site request, based on the Sec-Fetch-Site or Origin header.
+    fn refuse_other_site(&self, headers: &HeaderMap) -> Result<()> {
+        let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        let is_own = match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
+            (Some(site), _) => matches!(site, "same-origin" | "none"),
+            (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) == text(HOST.as_str()),
+            (None, None) => true,
+        };
+        is_own.then_some(()).ok_or_else(|| self.forgery())
+    }
+
+    /// Protects against CSRF. A browser adds the login cookie automatically, so a command must prove that it
+    /// comes from the console. A request with an API token needs no proof.
+    fn refuse_forgery(&self, access: Access, parts: &Parts, caller: &Caller, body: &[u8]) -> Result<()> {
+        let is_query = parts.method.is_safe();
+        // Another site may link to a page.
+        if caller.login.is_none() || (is_query && access.client == Client::Browser) {
+            return Ok(());
+        }
+        let is_token = |(name, value): &(String, String)| {
+            name == CSRF_FIELD && bool::from(value.as_bytes().ct_eq(caller.csrf_token.as_bytes()))
+        };
+        if !is_query && !fields(body).iter().any(is_token) {
+            return Err(self.forgery());
+        }
+        self.refuse_other_site(&parts.headers)
+    }
+
+    fn forgery(&self) -> Failure {
+        self.metrics().count(Counter::WebForbidden);
+        let text =
+            "the request did not come from a current page of the console; reload the page, or use a token";
+        Failure::new(ErrorCode::NotAllowed, text)
+    }
+
+    async fn read(&self, body: body::Body) -> Result<Bytes> {
+        match timeout(CLIENT_TIMEOUT, body::to_bytes(body, BODY_BYTES_MAX)).await {
+            Ok(Ok(bytes)) => Ok(bytes),
+            Ok(Err(_)) => {
+                self.metrics().hit(Limit::WebRequestSize);
+                Err(Failure::new(
+                    ErrorCode::TooLarge,
+                    format!("the body of a request can have at most {BODY_BYTES_MAX} bytes"),
+                ))
+            }
+            Err(_) => Err(Failure::bad_request(
+                "the body of the request did not arrive in time",
+            )),
+        }
+    }
+
+    fn note_wrong_token(&self, parts: &Parts) {
+        if parts.headers.contains_key(AUTHORIZATION) {
+            self.metrics().count(Counter::WebLoginsFailed);
+            throttled!(warn, target: LOG_TARGET, client = %connection(parts).client, "a request to the HTTP API had a wrong token");
+        }
+    }
+}
+
+/// Returns the connection on which a request arrived.
+pub fn connection(parts: &Parts) -> Connection {
+    parts
+        .extensions
+        .get::<Connection>()
+        .expect("the server adds it to every request")
+        .clone()
+}
+
+/// Returns the value of the cookie `name`.
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    // Another application on this host may have set a cookie that is not ASCII.
+    let pairs = headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
+    pairs
+        .filter_map(|pair| {
+            str::from_utf8(pair)
+                .ok()?
+                .trim()
+                .strip_prefix(name)?
+                .strip_prefix('=')
+        })
+        .next()
+}
+
+/// Decodes a URL-encoded query or form.
+pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
+    serde_urlencoded::from_bytes(encoded).unwrap_or_default()
+}
+
+/// Acquires a permit, then runs `work` to completion even if the client disconnects. A command must not stop
+/// halfway, and work that has moved to another thread must keep its permit.
+async fn to_the_end<T: Send + 'static>(
+    turns: &Arc<Semaphore>,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T> {
+    let turn = turns.clone().acquire_owned().await;
+    let done = tokio::spawn(async move { (work.await, turn).0 }).await;
+    done.map_err(|_| {
+        Failure::new(
+            ErrorCode::Internal,
+            "the request failed because of a bug; see the node's log",
+        )
+    })
+}
+
+/// Returns the key for rate-limiting a client: its IPv4 address, or its IPv6 /64, because a host usually has
+/// a whole /64.
+fn network(client: IpAddr) -> IpAddr {
+    match client {
+        IpAddr::V4(_) => client,
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+    }
+}

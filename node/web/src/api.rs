@@ -1,0 +1,176 @@
+//! The HTTP API under `/api/v1`.
+//!
+//! Each handler's attribute declares its route, its role and its tag. The OpenAPI description is generated
+//! from those attributes, and access control enforces that description, so the two cannot disagree.
+
+mod cluster;
+mod graphs;
+mod lists;
+mod streams;
+mod subscribers;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::extract::{MatchedPath, Request};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{Method, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::IntoResponse;
+use axum::routing::{any, get};
+use axum::{Json, Router};
+use holdfast_config::Role;
+use holdfast_management::api::{ApiError, ErrorCode};
+use serde_json::{Value, json};
+use utoipa::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+
+use super::Web;
+use super::access_control::{Access, Client};
+use super::error::Failure;
+
+const PREFIX: &str = "/api/v1";
+/// The tag of the routes that show personal data.
+const SUBSCRIBERS: &str = "subscribers";
+
+type State = axum::extract::State<Arc<Web>>;
+type Routes = OpenApiRouter<Arc<Web>>;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Holdfast",
+        description = "The management API of the Holdfast L2TP Network Server. Any node answers for the whole cluster. \
+                       Each operation names the least role that it requires: read, support or operate."
+    ),
+    tags(
+        (name = "cluster", description = "The state of the nodes, and commands for them."),
+        (name = "network", description = "LACs, tunnels, sites and pseudowires."),
+        (name = "subscribers", description = "Sessions, calls and graphs. Every request is written to the audit log."),
+    ),
+    components(schemas(ApiError, holdfast_service::top_sessions::Order, graphs::Format))
+)]
+struct Description;
+
+pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
+    let routes = [
+        cluster::routes(),
+        lists::routes(),
+        subscribers::routes(),
+        graphs::routes(),
+        streams::routes(),
+    ];
+    let routes = routes.into_iter().fold(Routes::new(), Routes::merge);
+    let (router, description) = Routes::with_openapi(Description::openapi())
+        .nest(PREFIX, routes)
+        .split_for_parts();
+    let mut description = json!(description);
+    let mut rules = complete(&mut description);
+    let (own_path, text) = (
+        format!("{PREFIX}/openapi.json"),
+        axum::body::Bytes::from(description.to_string()),
+    );
+    let public = Access {
+        role: None,
+        is_logged: false,
+        client: Client::Program,
+    };
+    rules.insert((Method::GET, own_path.clone()), (public, true));
+    let (web, rules) = (web.clone(), Arc::new(rules));
+    let guard = move |path: MatchedPath, request: Request, next: Next| {
+        let method = if request.method() == Method::HEAD {
+            Method::GET
+        } else {
+            request.method().clone()
+        };
+        let (web, access) = (
+            web.clone(),
+            rules.get(&(method, path.as_str().to_owned())).copied(),
+        );
+        async move {
+            // Without a rule, the route has no handler for this method. The router then replies with the
+            // allowed methods.
+            let Some((access, takes_query)) = access else {
+                return Ok(next.run(request).await);
+            };
+            // Reject unexpected parameters, because the caller may rely on them as a filter.
+            if !takes_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
+                return Err(Failure::bad_request(
+                    "this route takes no parameters in its query",
+                ));
+            }
+            web.admit(access, request, next).await
+        }
+    };
+    let wrong_method = async || {
+        let error = ApiError::new(
+            ErrorCode::BadRequest,
+            "this route has other methods; see the header Allow",
+        );
+        (StatusCode::METHOD_NOT_ALLOWED, Json(error))
+    };
+    let unknown = async || {
+        Failure::new(
+            ErrorCode::NotFound,
+            format!("there is no such route; see {PREFIX}/openapi.json"),
+        )
+    };
+    router
+        .route(
+            &own_path,
+            get(async move || ([(CONTENT_TYPE, "application/json")], text).into_response()),
+        )
+        .route_layer(middleware::from_fn(guard))
+        .method_not_allowed_fallback(wrong_method)
+        .route("/api/{*rest}", any(unknown))
+}
+
+/// Adds the security scheme and the error response to the OpenAPI description. Returns each operation's
+/// access rule, and whether it accepts query parameters.
+fn complete(description: &mut Value) -> HashMap<(Method, String), (Access, bool)> {
+    description["components"]["securitySchemes"] = json!({ "token": { "type": "http", "scheme": "bearer" } });
+    let error = json!({
+        "description": "The request has failed.",
+        "content": { "application/json": { "schema": { "$ref": "#/components/schemas/ApiError" } } },
+    });
+    let mut rules = HashMap::new();
+    for (path, methods) in description["paths"].as_object_mut().into_iter().flatten() {
+        for (method, operation) in methods.as_object_mut().into_iter().flatten() {
+            let method: Method = method
+                .to_uppercase()
+                .parse()
+                .expect("a path item has only operations");
+            let role = match &operation["security"][0] {
+                Value::Object(schemes) if schemes.is_empty() => None,
+                schemes => Some(
+                    schemes["token"][0]
+                        .as_str()
+                        .and_then(Role::named)
+                        .expect("each operation names its role"),
+                ),
+            };
+            let is_logged = method != Method::GET || operation["tags"][0] == SUBSCRIBERS;
+            operation["responses"]["default"] = error.clone();
+            let client = if role.is_some() {
+                Client::Program
+            } else {
+                Client::Customer
+            };
+            let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+            // A portal may add a query to a link, to get around a cache.
+            let takes_query = role.is_none() || parameters.any(|parameter| parameter["in"] == "query");
+            rules.insert(
+                (method, path.clone()),
+                (
+                    Access {
+                        role,
+                        is_logged,
+                        client,
+                    },
+                    takes_query,
+                ),
+            );
+        }
+    }
+    rules
+}

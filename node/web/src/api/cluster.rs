@@ -1,0 +1,258 @@
+//! API routes that show and manage the nodes and the cluster.
+
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use holdfast_cluster::NodeId;
+use holdfast_management::api::{
+    Backend, ClusterOrder, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
+};
+use holdfast_operator::cluster::member_rpc::Question;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::routes;
+
+use super::{Routes, State};
+use crate::access_control::Caller;
+use crate::error::{Body, Failure, Query, Result};
+
+pub fn routes() -> Routes {
+    Routes::new()
+        .routes(routes!(account))
+        .routes(routes!(status))
+        .routes(routes!(problems))
+        .routes(routes!(cluster))
+        .routes(routes!(change_cluster))
+        .routes(routes!(finalize))
+        .routes(routes!(promote))
+        .routes(routes!(revoke))
+        .routes(routes!(clear_shared_network))
+        .routes(routes!(reload))
+        .routes(routes!(shutdown))
+}
+
+/// An account of the configuration.
+#[derive(Serialize, ToSchema)]
+struct Account {
+    name: String,
+    /// `read`, `support` or `operate`.
+    role: &'static str,
+}
+
+/// Show the account that the token belongs to
+#[utoipa::path(get, path = "/account", tag = "cluster", security(("token" = ["read"])),
+    responses((status = 200, description = "The account.", body = Account)))]
+async fn account(Extension(caller): Extension<Caller>) -> Json<Account> {
+    Json(Account {
+        name: caller.account.name,
+        role: caller.account.role.name(),
+    })
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct StatusQuery {
+    /// The ID of a member. The default is the node that answers.
+    node: Option<u64>,
+    /// Whether to include all counters.
+    #[serde(default)]
+    counters: bool,
+}
+
+/// Show the state of a node, its pools and its RADIUS servers
+#[utoipa::path(get, path = "/status", tag = "cluster", security(("token" = ["read"])), params(StatusQuery),
+    responses((status = 200, description = "The same as `holdfast status --json`.", body = StatusReport)))]
+async fn status(
+    web: State,
+    Query(StatusQuery { node, counters }): Query<StatusQuery>,
+) -> Result<Json<StatusReport>> {
+    Ok(Json(
+        web.members
+            .ask(node.map(NodeId::new), Question::Status { counters })
+            .await?,
+    ))
+}
+
+/// List the current problems of all nodes, LACs, sites and pseudowires
+#[utoipa::path(get, path = "/problems", tag = "cluster", security(("token" = ["read"])),
+    responses((status = 200, description = "The problems, the newest first.", body = [Condition])))]
+async fn problems(web: State) -> Result<Json<Vec<Condition>>> {
+    Ok(Json(web.members.problems(&web.backend().lacs().await?).await?))
+}
+
+/// Show the members of the cluster
+///
+/// A standalone node answers with status 404.
+#[utoipa::path(get, path = "/cluster", tag = "cluster", security(("token" = ["read"])),
+    responses((status = 200, description = "The same as `holdfast cluster status --json`.", body = ClusterStatus)))]
+async fn cluster(web: State) -> Result<Json<ClusterStatus>> {
+    Ok(Json(web.backend().cluster(ClusterOrder::Show).await?))
+}
+
+/// A subcommand of `holdfast cluster`.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ClusterAction {
+    Drain,
+    Undrain,
+    Rebalance,
+    Add,
+    Remove,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ClusterChange {
+    action: ClusterAction,
+    /// The ID of the node. Every action but `rebalance` requires it.
+    node: Option<u64>,
+}
+
+/// Move tunnel groups, or add or remove a member
+#[utoipa::path(post, path = "/cluster/change", tag = "cluster", security(("token" = ["operate"])), request_body = ClusterChange,
+    responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
+async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result<Json<ClusterStatus>> {
+    let order = match (change.action, change.node.map(NodeId::new)) {
+        (ClusterAction::Drain, Some(node)) => ClusterOrder::Drain { node },
+        (ClusterAction::Undrain, Some(node)) => ClusterOrder::Undrain { node },
+        (ClusterAction::Add, Some(node)) => ClusterOrder::Add { node },
+        (ClusterAction::Remove, Some(node)) => ClusterOrder::Remove { node },
+        (ClusterAction::Rebalance, None) => ClusterOrder::Rebalance,
+        (ClusterAction::Rebalance, Some(_)) => {
+            return Err(Failure::bad_request("rebalance concerns all nodes; remove node"));
+        }
+        (_, None) => {
+            return Err(Failure::bad_request(
+                "node is missing; set it to the ID of the member",
+            ));
+        }
+    };
+    Ok(Json(web.backend().cluster(order).await?))
+}
+
+/// Finalize an upgrade
+///
+/// This cannot be undone. It also works on a standalone node. The status is 503 unless every member is running the new release.
+#[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
+    responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
+async fn finalize(web: State) -> Result<Json<Finalized>> {
+    Ok(Json(web.backend().finalize().await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Promotion {
+    /// The ID of the node that answers. It has no default, because a load balancer may choose that node.
+    node: u64,
+    /// Confirms that the other members are powered off. Without it, the error says what would be done.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Restart a node whose other members have failed as a one-member cluster
+///
+/// Power off the other members first. The node keeps its sessions.
+#[utoipa::path(post, path = "/cluster/promote", tag = "cluster", security(("token" = ["operate"])), request_body = Promotion,
+    responses((status = 202, description = "The node is about to restart.")))]
+async fn promote(web: State, Body(Promotion { node, force }): Body<Promotion>) -> Result<StatusCode> {
+    let own = web.backend().cluster(ClusterOrder::Show).await?.node;
+    if own.get() != node {
+        return Err(Failure::bad_request(format!(
+            "this is node {own}; send the request to node {node} itself"
+        )));
+    }
+    web.backend().cluster(ClusterOrder::Promote { force }).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Revocation {
+    /// The SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
+    certificate: String,
+    /// The ID of the member that the certificate was issued for, if it is known.
+    node: Option<u64>,
+}
+
+/// Revoke a member's certificate on all nodes
+///
+/// This cannot be undone.
+#[utoipa::path(post, path = "/cluster/revoke", tag = "cluster", security(("token" = ["operate"])), request_body = Revocation,
+    responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
+async fn revoke(web: State, Body(it): Body<Revocation>) -> Result<Json<ClusterStatus>> {
+    let node = it.node.map_or(NodeId::NONE, NodeId::new);
+    Ok(Json(web.backend().revoke(&it.certificate, node).await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SharedNetwork {
+    /// One of `shared_networks` in the status, such as `203.0.113.0/24`.
+    #[schema(value_type = String)]
+    network: ipnet::Ipv4Net,
+}
+
+/// Let a Framed-IP-Netmask route a network again that several users have shared
+#[utoipa::path(post, path = "/shared-networks/clear", tag = "cluster", security(("token" = ["operate"])), request_body = SharedNetwork,
+    responses((status = 204, description = "The network is no longer listed.")))]
+async fn clear_shared_network(web: State, Body(it): Body<SharedNetwork>) -> Result<StatusCode> {
+    web.backend().clear_shared_network(it.network).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Reload {
+    /// The ID of a member. The default is the node that answers.
+    node: Option<u64>,
+}
+
+/// Reload the configuration file of one node
+///
+/// If the file has errors, the status is 422 and nothing changes.
+#[utoipa::path(post, path = "/reload", tag = "cluster", security(("token" = ["operate"])), request_body = Reload,
+    responses((status = 200, description = "What has changed.", body = ReloadReport)))]
+async fn reload(
+    web: State,
+    Extension(caller): Extension<Caller>,
+    Body(it): Body<Reload>,
+) -> Result<Json<ReloadReport>> {
+    let operator = caller.account.name;
+    Ok(Json(
+        web.members
+            .ask(it.node.map(NodeId::new), Question::Reload { operator })
+            .await?,
+    ))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Shutdown {
+    /// The ID of the node. It has no default, because a load balancer may choose the node that answers.
+    node: u64,
+    /// Whether to disconnect the node's sessions, instead of keeping them or handing them over.
+    #[serde(default)]
+    disconnect: bool,
+    /// Whether to answer with status 409 while the cluster cannot do without the node. Repeat the request then.
+    #[serde(default)]
+    in_turn: bool,
+}
+
+/// Stop one node
+#[utoipa::path(post, path = "/shutdown", tag = "cluster", security(("token" = ["operate"])), request_body = Shutdown,
+    responses((status = 202, description = "The node is about to stop.")))]
+async fn shutdown(
+    web: State,
+    Extension(caller): Extension<Caller>,
+    Body(it): Body<Shutdown>,
+) -> Result<StatusCode> {
+    let question = Question::Shutdown {
+        operator: caller.account.name,
+        disconnect: it.disconnect,
+        in_turn: it.in_turn,
+    };
+    web.members
+        .ask::<()>(Some(NodeId::new(it.node)), question)
+        .await?;
+    Ok(StatusCode::ACCEPTED)
+}

@@ -1,0 +1,201 @@
+//! API routes for the graphs of lines and LACs as JSON, SVG and CSV, and for signed links to them.
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use holdfast_management::api::{Backend, ErrorCode, Measurement, SeriesReport, Subject};
+use holdfast_service::csv::Csv;
+use holdfast_service::human;
+use holdfast_service::why_summary::Clock;
+use holdfast_telemetry::metrics::Counter;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::routes;
+
+use super::subscribers::utc_offset;
+use super::{PREFIX, Routes, State};
+use crate::access_control::Caller;
+use crate::error::{Body, Failure, Path, Query, Result};
+use crate::keyring::Claim;
+use crate::server::Connection;
+use crate::{Web, audit, graph, now_unix_s};
+
+const LAST_DEFAULT: &str = "25h";
+const LINK_DEFAULT: &str = "1h";
+const LINK_MAX_S: u64 = 30 * 86_400;
+
+pub fn routes() -> Routes {
+    Routes::new()
+        .routes(routes!(graph))
+        .routes(routes!(create_link))
+        .routes(routes!(follow_link))
+}
+
+/// The format of a graph.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Format {
+    Json,
+    Svg,
+    Csv,
+}
+
+/// Selects a graph. Exactly one of `user` and `lac` is required.
+#[derive(Deserialize, Serialize, IntoParams, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct GraphChoice {
+    /// The full name of a user, who need not be online.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    /// Which of the user's lines: its circuit ID, or without one its remote ID, or without both its calling number. The
+    /// default is the line that was measured last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<String>,
+    /// The name of a `[[lac]]` section, or the host name or address of a connected LAC, or `HOST@ADDRESS`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lac: Option<String>,
+    /// The period up to now, such as `90m`, `6h` or `30d`. The default is `25h`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last: Option<String>,
+    /// The time zone of the SVG's labels, in minutes east of UTC, from -840 to 840. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    utc_offset_minutes: Option<i16>,
+}
+
+impl Claim for GraphChoice {
+    const PURPOSE: &str = "graph";
+}
+
+impl GraphChoice {
+    async fn fetch(&self, web: &Web) -> Result<(SeriesReport, Clock, u64)> {
+        let subject = match (self.user.clone(), self.line.clone(), self.lac.clone()) {
+            (Some(user), line, None) => Subject::Line { user, line },
+            (None, None, Some(lac)) => Subject::Lac(lac),
+            _ => {
+                return Err(Failure::bad_request(
+                    "select the graph either with user and optionally line, or with lac",
+                ));
+            }
+        };
+        let seconds = period("last", self.last.as_deref().unwrap_or(LAST_DEFAULT))?;
+        let offset = utc_offset(self.utc_offset_minutes)?;
+        let report = web.backend().series(subject, seconds).await?;
+        let now_unix_s = report.now_unix_s;
+        Ok((report, Clock { now_unix_s, offset }, seconds))
+    }
+
+    async fn render(&self, web: &Web, format: Format) -> Result<Response> {
+        let (report, clock, seconds) = self.fetch(web).await?;
+        Ok(match format {
+            Format::Json => Json(report).into_response(),
+            Format::Svg => (
+                [(CONTENT_TYPE, "image/svg+xml")],
+                graph::image(&report, clock, seconds),
+            )
+                .into_response(),
+            Format::Csv => {
+                let csv = Csv::of::<Measurement>();
+                let rows: String = report.bins.iter().flat_map(|bin| csv.record(bin)).collect();
+                let headers = [
+                    (CONTENT_TYPE, "text/csv; charset=utf-8"),
+                    (CONTENT_DISPOSITION, "attachment; filename=\"graph.csv\""),
+                ];
+                (headers, csv.header() + &rows).into_response()
+            }
+        })
+    }
+}
+
+/// Get the loss, latency and throughput of a line or a LAC
+///
+/// A user of whom nothing was measured has an empty graph.
+#[utoipa::path(get, path = "/graph/{format}", tag = "subscribers", security(("token" = ["read"])),
+    params(("format" = Format, Path), GraphChoice),
+    responses((status = 200, description = "The graph.",
+        content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
+async fn graph(
+    web: State,
+    Path(format): Path<Format>,
+    Query(choice): Query<GraphChoice>,
+) -> Result<Response> {
+    choice.render(&web, format).await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LinkRequest {
+    graph: GraphChoice,
+    /// How long the link is valid, such as `10m` or `7d`; at most `30d`. The default is `1h`.
+    valid_for: Option<String>,
+}
+
+/// The paths of a graph that need no token. Every node of the cluster serves them.
+#[derive(Serialize, ToSchema)]
+struct Link {
+    svg: String,
+    csv: String,
+    json: String,
+    /// When they expire, in seconds since 1970.
+    expires_unix_s: u64,
+}
+
+/// Create an expiring link to one graph, for a customer portal
+#[utoipa::path(post, path = "/links", tag = "subscribers", security(("token" = ["read"])), request_body = LinkRequest,
+    responses((status = 200, description = "The link in each format.", body = Link)))]
+async fn create_link(
+    web: State,
+    Extension(caller): Extension<Caller>,
+    Body(request): Body<LinkRequest>,
+) -> Result<Json<Link>> {
+    let valid_s = period("valid_for", request.valid_for.as_deref().unwrap_or(LINK_DEFAULT))?;
+    if valid_s > LINK_MAX_S {
+        return Err(Failure::bad_request("valid_for can be at most 30d"));
+    }
+    // Fetch the graph once, so that the portal sees any error before its customer does.
+    request.graph.fetch(&web).await?;
+    let expires_unix_s = now_unix_s() + valid_s;
+    let signed = web.keyring.sign(&caller.account, expires_unix_s, &request.graph);
+    let [svg, csv, json] = ["svg", "csv", "json"].map(|format| format!("{PREFIX}/links/{signed}/{format}"));
+    Ok(Json(Link {
+        svg,
+        csv,
+        json,
+        expires_unix_s,
+    }))
+}
+
+/// Get a graph through a signed link
+#[utoipa::path(get, path = "/links/{link}/{format}", tag = "subscribers", security(()),
+    params(("link" = String, Path), ("format" = Format, Path)),
+    responses((status = 200, description = "The graph, up to the time of this request.",
+        content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
+async fn follow_link(
+    web: State,
+    Extension(connection): Extension<Connection>,
+    Path((link, format)): Path<(String, Format)>,
+) -> Result<Response> {
+    let config = web.config();
+    let Some((account, choice)) = web.keyring.verify::<GraphChoice>(&config, &link) else {
+        web.metrics().count(Counter::WebLoginsFailed);
+        web.limit_stranger(connection.client)?;
+        return Err(Failure::new(
+            ErrorCode::NotAllowed,
+            "this link has expired or is invalid; get a new one",
+        ));
+    };
+    web.limit_link_rate(account)?;
+    // Do not log the path, because the link is a secret.
+    let entry = audit::Entry {
+        operator: &account.name,
+        client: connection.client,
+        request: "GET signed link".to_owned(),
+        parameters: serde_json::json!(choice).to_string(),
+    };
+    entry.accepted();
+    choice.render(&web, format).await
+}
+
+fn period(name: &str, text: &str) -> Result<u64> {
+    human::parse_period(text).map_err(|text| Failure::bad_request(format!("{name} {text}")))
+}

@@ -1,0 +1,155 @@
+//! API routes that list sessions, tunnels, LACs, sites and pseudowires.
+
+use axum::Json;
+use holdfast_management::api::{
+    Backend, EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, Target, TunnelInfo, WorstLine,
+};
+use holdfast_service::top_sessions::{Order, Ranking};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::routes;
+
+use super::{Routes, State};
+use crate::error::{Failure, Query, Result};
+
+/// The default number of items per page.
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+
+pub fn routes() -> Routes {
+    Routes::new()
+        .routes(routes!(sessions))
+        .routes(routes!(tunnels))
+        .routes(routes!(lacs))
+        .routes(routes!(worst_lines))
+        .routes(routes!(sites))
+        .routes(routes!(pseudowires))
+}
+
+/// A part of a list.
+#[derive(Serialize, ToSchema)]
+struct ListPage<T> {
+    items: Vec<T>,
+    /// The value of `after` for the next page, which may be empty; null after the last page.
+    next: Option<String>,
+}
+
+impl<T> From<Page<T>> for ListPage<T> {
+    fn from(Page { items, after }: Page<T>) -> Self {
+        let next = after.map(|after| after.to_string());
+        Self { items, next }
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct SessionsQuery {
+    /// Only the sessions of this user.
+    user: Option<String>,
+    /// Only the sessions that match this search text: a user name or part of it, a calling number, a circuit ID, a remote
+    /// ID, an address, a network or a LAC.
+    find: Option<String>,
+    /// Only the top sessions by this value, as a single page.
+    sort: Option<Order>,
+    /// The `next` of the previous page.
+    #[param(value_type = Option<String>)]
+    after: Option<Target>,
+    /// The size of the page.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+}
+
+/// List, search and sort sessions
+///
+/// Without `sort`, the sessions are in the order of their IDs.
+#[utoipa::path(get, path = "/sessions", tag = "subscribers", security(("token" = ["read"])), params(SessionsQuery),
+    responses((status = 200, description = "A page of sessions.", body = ListPage<SessionInfo>)))]
+async fn sessions(web: State, Query(query): Query<SessionsQuery>) -> Result<Json<ListPage<SessionInfo>>> {
+    let (backend, limit, user) = (web.backend(), limit(query.limit)?, query.user.as_deref());
+    if (user.is_some() && query.find.is_some()) || (query.sort.is_some() && query.after.is_some()) {
+        return Err(Failure::bad_request(
+            "user cannot be combined with find, nor sort with after",
+        ));
+    }
+    let page = match (&query.find, query.sort) {
+        (None, None) => backend.sessions(user, query.after, limit).await?,
+        (Some(who), None) => backend.find_page(who, query.after, limit).await?,
+        (who, Some(order)) => Page {
+            items: backend
+                .rank(who.as_deref(), user, Ranking::new(order, limit))
+                .await?,
+            after: None,
+        },
+    };
+    Ok(Json(page.into()))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct PageQuery {
+    /// The `next` of the previous page.
+    #[param(value_type = Option<String>)]
+    after: Option<Target>,
+    /// The size of the page.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+}
+
+/// List L2TP tunnels
+#[utoipa::path(get, path = "/tunnels", tag = "network", security(("token" = ["read"])), params(PageQuery),
+    responses((status = 200, description = "A page of tunnels, in the order of their IDs.", body = ListPage<TunnelInfo>)))]
+async fn tunnels(web: State, Query(query): Query<PageQuery>) -> Result<Json<ListPage<TunnelInfo>>> {
+    Ok(Json(
+        web.backend()
+            .tunnels(query.after, limit(query.limit)?)
+            .await?
+            .into(),
+    ))
+}
+
+/// List the connected LACs with their recent loss, latency and throughput
+#[utoipa::path(get, path = "/lacs", tag = "network", security(("token" = ["read"])),
+    responses((status = 200, description = "All connected LACs.", body = [LacInfo])))]
+async fn lacs(web: State) -> Result<Json<Vec<LacInfo>>> {
+    Ok(Json(web.backend().lacs().await?))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct LacQuery {
+    /// The name of a `[[lac]]` section, or the host name or address of a connected LAC, or `HOST@ADDRESS`.
+    lac: String,
+}
+
+/// List the ten lines of a LAC with the highest loss, and then the highest latency
+#[utoipa::path(get, path = "/worst-lines", tag = "subscribers", security(("token" = ["read"])), params(LacQuery),
+    responses((status = 200, description = "The lines, the worst first.", body = [WorstLine])))]
+async fn worst_lines(web: State, Query(query): Query<LacQuery>) -> Result<Json<Vec<WorstLine>>> {
+    Ok(Json(web.members.worst_lines(&query.lac).await?))
+}
+
+/// List site-to-site links
+#[utoipa::path(get, path = "/sites", tag = "network", security(("token" = ["read"])),
+    responses((status = 200, description = "All configured sites.", body = [SiteInfo])))]
+async fn sites(web: State) -> Result<Json<Vec<SiteInfo>>> {
+    Ok(Json(web.backend().sites().await?))
+}
+
+/// List Ethernet pseudowires
+#[utoipa::path(get, path = "/pseudowires", tag = "network", security(("token" = ["read"])),
+    responses((status = 200, description = "All configured pseudowires.", body = [EthernetInfo])))]
+async fn pseudowires(web: State) -> Result<Json<Vec<EthernetInfo>>> {
+    Ok(Json(web.backend().pseudowires().await?))
+}
+
+fn limit(wanted: Option<usize>) -> Result<usize> {
+    match wanted.unwrap_or(LIMIT_DEFAULT) {
+        limit @ 1..=LIMIT_MAX => Ok(limit),
+        _ => Err(Failure::bad_request(format!(
+            "limit must be from 1 to {LIMIT_MAX}; use after to get the next page"
+        ))),
+    }
+}

@@ -1,0 +1,289 @@
+//! API routes that stream server-sent events: cluster events, traces and paced disconnects.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::FromRequestParts;
+use axum::http::HeaderMap;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use holdfast_config::Role;
+use holdfast_management::api::{ApiError, Backend, Condition, ErrorCode, PastCall, SessionInfo, TraceLine};
+use holdfast_operator::queries::web_queries::CallChange;
+use holdfast_service::Local;
+use holdfast_service::disconnect::{Progress, Rate, Selection};
+use holdfast_telemetry::metrics::Counter;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::routes;
+
+use super::{Routes, State};
+use crate::Web;
+use crate::access_control::{self, Caller};
+use crate::error::{Body, Failure, Query, Result};
+use crate::monitor::Problems;
+use crate::server::Connection;
+
+/// The maximum number of events that are queued for one client.
+const WAITING_MAX: usize = 64;
+/// How often an idle stream sends a keepalive, and how often the account is checked again.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const TRACE_DEFAULT_S: u64 = 300;
+const TRACE_MAX_S: u64 = 3_600;
+const RATE_DEFAULT: &str = "20/s";
+
+pub fn routes() -> Routes {
+    Routes::new()
+        .routes(routes!(events))
+        .routes(routes!(trace))
+        .routes(routes!(disconnect_lac))
+}
+
+/// The `data` of a server-sent event: an object with one key, which is also the event's name.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum StreamEvent {
+    /// A subscriber has come online.
+    SessionOnline(Box<SessionInfo>),
+    /// A session has ended, or a call has failed.
+    CallEnded(Box<PastCall>),
+    /// A problem has begun, or it existed when the stream began.
+    ProblemRaised(Condition),
+    /// A problem has ended.
+    ProblemCleared(Condition),
+    /// The client has read too slowly, and has missed this many events.
+    Missed(u64),
+    /// A line of a trace.
+    Trace(Box<TraceLine>),
+    /// The disconnection of a LAC is under way.
+    Progress(Progress),
+    /// The disconnection of a LAC is complete.
+    Done(Progress),
+    /// The stream ends because of an error.
+    Failed(ApiError),
+    /// The trace has reached its time limit.
+    End {},
+}
+
+/// Permission to run one event stream. The stream ends if the account loses its role.
+struct Stream {
+    web: Arc<Web>,
+    caller: Caller,
+    headers: HeaderMap,
+    connection: Connection,
+    _place: OwnedSemaphorePermit,
+}
+
+#[derive(Clone)]
+struct Events(mpsc::Sender<std::result::Result<Event, Infallible>>);
+
+impl FromRequestParts<Arc<Web>> for Stream {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut axum::http::request::Parts, web: &Arc<Web>) -> Result<Self> {
+        Ok(Self {
+            web: web.clone(),
+            caller: parts
+                .extensions
+                .get::<Caller>()
+                .expect("the route has a role")
+                .clone(),
+            headers: parts.headers.clone(),
+            connection: access_control::connection(parts),
+            _place: web.place_for_stream()?,
+        })
+    }
+}
+
+impl Stream {
+    /// Runs `work` until it ends, the client disconnects, or the account loses its role.
+    fn run<F: Future<Output = ()> + Send + 'static>(self, work: impl FnOnce(Events) -> F) -> Response {
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let (events, work) = (Events(sender.clone()), work(Events(sender)));
+        tokio::spawn(async move {
+            let watched = async {
+                tokio::select! {
+                    () = work => {}
+                    () = events.0.closed() => {}
+                    error = self.revoked() => events.offer(StreamEvent::Failed(error)),
+                }
+            };
+            self.connection.slot.protecting(watched).await;
+            drop(self);
+        });
+        let stream =
+            Sse::new(ReceiverStream::new(receiver)).keep_alive(KeepAlive::new().interval(CHECK_INTERVAL));
+        // nginx would otherwise buffer the events.
+        ([("x-accel-buffering", "no")], stream).into_response()
+    }
+
+    async fn revoked(&self) -> ApiError {
+        let is_same = |now: Caller| now.account.role >= self.caller.account.role;
+        while self.web.authenticate(&self.headers).is_ok_and(is_same) {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        ApiError::new(
+            ErrorCode::Unauthenticated,
+            "the login has ended, or the account has changed",
+        )
+    }
+}
+
+impl Events {
+    async fn send(&self, event: StreamEvent) {
+        // Ignore the error: if the client has disconnected, the stream's task cancels the work.
+        let _ = self.0.send(Ok(encoded(&event))).await;
+    }
+
+    /// Queues the event, or drops it if the client's queue is full.
+    fn offer(&self, event: StreamEvent) {
+        let _ = self.0.try_send(Ok(encoded(&event)));
+    }
+
+    async fn send_changes(&self, before: &Problems, now: &Problems) {
+        let only_in = |one: &Problems, other: &Problems| {
+            Vec::from_iter(
+                one.iter()
+                    .filter(|(key, _)| !other.contains_key(key))
+                    .map(|(_, it)| it.clone()),
+            )
+        };
+        let cleared = only_in(before, now).into_iter().map(StreamEvent::ProblemCleared);
+        for event in cleared.chain(only_in(now, before).into_iter().map(StreamEvent::ProblemRaised)) {
+            self.send(event).await;
+        }
+    }
+}
+
+fn encoded(event: &StreamEvent) -> Event {
+    let data = json!(event);
+    let name = data.as_object().and_then(|object| object.keys().next());
+    Event::default()
+        .event(name.expect("each variant has data"))
+        .data(data.to_string())
+}
+
+/// Follow the logins, ended calls and problems of the whole cluster
+///
+/// The events are `session_online`, `call_ended`, `problem_raised`, `problem_cleared` and `missed`. Events from before the
+/// request are not repeated, but the stream begins with the current problems.
+#[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
+    responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
+async fn events(web: State, stream: Stream) -> Response {
+    let (mut calls, mut problems) = (web.members.follow_calls(), web.monitor.problems.subscribe());
+    problems.mark_changed();
+    stream.run(|events| async move {
+        let mut known = Problems::new();
+        loop {
+            tokio::select! {
+                Some(change) = calls.next() => events.send(match change {
+                    CallChange::Online(session) => StreamEvent::SessionOnline(session),
+                    CallChange::Ended(call) => StreamEvent::CallEnded(call),
+                    CallChange::Missed(count) => {
+                        web.metrics().add(Counter::WebEventsMissed, count);
+                        StreamEvent::Missed(count)
+                    }
+                }).await,
+                Ok(()) = problems.changed() => {
+                    let now = problems.borrow_and_update().clone();
+                    events.send_changes(&known, &now).await;
+                    known = now;
+                }
+                else => return,
+            }
+        }
+    })
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct TraceQuery {
+    /// A user name or part of it, a calling number, a circuit ID, a remote ID, an address or a LAC.
+    who: String,
+    /// How long the trace runs.
+    #[param(minimum = 1, maximum = 3600, default = 300)]
+    seconds: Option<u64>,
+    /// The reason for also tracing the subscriber's own packets, for the audit log. This requires the role `operate` and
+    /// `[history] trace_packets`.
+    packets: Option<String>,
+}
+
+/// Follow a subscriber's L2TP and PPP negotiation on all nodes
+///
+/// The events are `trace` and, at the time limit, `end`.
+#[utoipa::path(get, path = "/trace", tag = "subscribers", security(("token" = ["support"])), params(TraceQuery),
+    responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
+async fn trace(
+    web: State,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<TraceQuery>,
+    stream: Stream,
+) -> Result<Response> {
+    if let Some(reason) = &query.packets {
+        web.require(&caller, Role::Operate, "a trace with packets")?;
+        if reason.trim().is_empty() {
+            return Err(Failure::bad_request(
+                "packets must state the reason, such as a ticket number",
+            ));
+        }
+    }
+    let seconds @ 1..=TRACE_MAX_S = query.seconds.unwrap_or(TRACE_DEFAULT_S) else {
+        return Err(Failure::bad_request(format!(
+            "seconds must be from 1 to {TRACE_MAX_S}"
+        )));
+    };
+    let mut lines = web
+        .backend()
+        .trace(&query.who, Duration::from_secs(seconds), query.packets.is_some())
+        .await?;
+    Ok(stream.run(|events| async move {
+        while let Some(line) = lines.recv().await {
+            events.send(StreamEvent::Trace(line.into())).await;
+        }
+        events.send(StreamEvent::End {}).await;
+    }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LacDisconnect {
+    /// The host name or address of a LAC, or `HOST@ADDRESS`, or the name of a `[[lac]]` section.
+    lac: String,
+    /// Such as `600/min` or `5000/h`; at most `50/s`. The default is `20/s`.
+    rate: Option<String>,
+}
+
+/// Disconnect the sessions of a LAC one by one, and then close its tunnels
+///
+/// The events are `progress`, and finally `done` or `failed`. Closing the connection stops the work, and leaves the tunnels open.
+#[utoipa::path(post, path = "/disconnect-lac", tag = "network", security(("token" = ["operate"])), request_body = LacDisconnect,
+    responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
+async fn disconnect_lac(web: State, stream: Stream, Body(request): Body<LacDisconnect>) -> Result<Response> {
+    let rate: Rate = request
+        .rate
+        .as_deref()
+        .unwrap_or(RATE_DEFAULT)
+        .parse()
+        .map_err(Failure::bad_request)?;
+    let mut node = Local(web.backend().clone());
+    let selection = Selection::of_lac(&mut node, &request.lac).await?;
+    Ok(stream.run(|events| async move {
+        let report = |progress| events.offer(StreamEvent::Progress(progress));
+        report(Progress {
+            left: selection.sessions.len() as u64,
+            ..Progress::default()
+        });
+        let outcome = selection
+            .disconnect(&mut node, rate, std::future::pending(), report)
+            .await;
+        events
+            .send(outcome.map_or_else(StreamEvent::Failed, StreamEvent::Done))
+            .await;
+    }))
+}

@@ -1,0 +1,143 @@
+//! The web console: pages that the node renders, and one script that keeps them current.
+//!
+//! `maud` escapes every value in a template. Names from peers also pass through [`holdfast_telemetry::names::printable`], so that they
+//! cannot reorder the text around them.
+
+mod lacs;
+mod layout;
+mod line;
+mod login;
+mod overview;
+mod search;
+mod widgets;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::Method;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{MethodRouter, get, post};
+use holdfast_config::Role;
+use holdfast_management::api::ErrorCode;
+
+use self::layout::Frame;
+use super::Web;
+use super::access_control::{Access, Client};
+use super::error::Failure;
+
+type State = axum::extract::State<Arc<Web>>;
+
+/// The path, the media type and the content of each static file.
+const ASSETS: [(&str, &str, &str); 3] = [
+    (
+        "/assets/console.css",
+        "text/css; charset=utf-8",
+        include_str!("console/console.css"),
+    ),
+    (
+        "/assets/console.js",
+        "text/javascript; charset=utf-8",
+        include_str!("console/console.js"),
+    ),
+    (
+        "/assets/icon.svg",
+        "image/svg+xml",
+        include_str!("console/icon.svg"),
+    ),
+];
+
+pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
+    let guarded = |role, is_logged, route: MethodRouter<Arc<Web>>| {
+        let (web, access) = (
+            web.clone(),
+            Access {
+                role,
+                is_logged,
+                client: Client::Browser,
+            },
+        );
+        route.layer(middleware::from_fn(move |request, next| {
+            admit(web.clone(), access, request, next)
+        }))
+    };
+    let (read, support) = (Some(Role::Read), Some(Role::Support));
+    let unknown = async || Failure::new(ErrorCode::NotFound, "there is no such page");
+    let pages = Router::new()
+        .route("/", guarded(read, false, get(overview::page)))
+        .route("/search", guarded(read, true, get(search::page)))
+        .route("/line", guarded(read, true, get(line::page)))
+        .route("/lacs", guarded(read, false, get(lacs::list)))
+        .route("/lac", guarded(read, true, get(lacs::page)))
+        .route("/disconnect", guarded(support, true, post(line::disconnect)))
+        .route("/logout", guarded(read, true, post(login::log_out)))
+        .route(
+            "/login",
+            guarded(None, false, get(login::page).post(login::log_in)),
+        )
+        .fallback_service(guarded(None, false, axum::routing::any(unknown)).with_state(web.clone()));
+    ASSETS.into_iter().fold(pages, |pages, (path, kind, content)| {
+        // Caching is safe, because the URLs in the pages contain a digest of the files.
+        let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=86400")];
+        pages.route(path, get(async move || (headers, content)))
+    })
+}
+
+/// Applies access control. Redirects an unauthenticated visitor to the login page, and renders any other
+/// error as a page.
+async fn admit(web: Arc<Web>, access: Access, request: Request, next: Next) -> Response {
+    let frame = Frame::new(&web, request.headers(), web.authenticate(request.headers()).ok());
+    let wanted = match *request.method() {
+        Method::GET => request
+            .uri()
+            .path_and_query()
+            .map_or("/", |it| it.as_str())
+            .to_owned(),
+        _ => "/".to_owned(),
+    };
+    let response = web.admit(access, request, next).await.into_response();
+    match response.extensions().get::<Failure>() {
+        Some(failure) if failure.error.code == ErrorCode::Unauthenticated => {
+            Redirect::to(&url("/login", &[("next", &wanted)])).into_response()
+        }
+        Some(failure) => failure.with_body(frame.failure(&failure.error)),
+        None => response,
+    }
+}
+
+/// Builds a URL from a path and query parameters. Empty parameters are omitted.
+fn url(path: &str, parameters: &[(&str, &str)]) -> String {
+    let parameters: Vec<_> = parameters.iter().filter(|(_, value)| !value.is_empty()).collect();
+    match serde_urlencoded::to_string(parameters).expect("pairs of strings can be encoded") {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
+}
+
+/// Returns the URL of the page for all lines of a user. For a call without a user name, the line's ID is
+/// used.
+fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
+    url(
+        "/line",
+        &[("who", first_of(&[names[1], names[0], first_of(&ids)]))],
+    )
+}
+
+/// Returns the URL of the page for one line of a user. `names` are the user name and the site name. `ids` are
+/// the circuit ID, the remote ID and the calling number.
+fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
+    match names {
+        [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_of(&ids))]),
+        _ => user_url(names, ids),
+    }
+}
+
+fn first_of<'a>(texts: &[&'a str]) -> &'a str {
+    texts
+        .iter()
+        .copied()
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
+}

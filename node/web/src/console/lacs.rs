@@ -1,0 +1,159 @@
+//! The list of LACs, and the page of one LAC with its graph and its worst lines.
+
+use std::cmp::Reverse;
+
+use holdfast_management::api::{Backend, LacInfo, Subject, WorstLine};
+use holdfast_service::human;
+use holdfast_telemetry::names;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::layout::{Frame, Page};
+use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
+use super::widgets::{GraphCard, Period, card, figure, link, loss, table, text};
+use super::{State, first_of, line_url, url};
+use crate::error::{Query, Result};
+
+const LACS_PER_PAGE: usize = 100;
+
+#[derive(Deserialize)]
+pub struct ListQuery {
+    /// The number of LACs on the preceding pages.
+    #[serde(default)]
+    skip: usize,
+}
+
+#[derive(Deserialize)]
+pub struct LacQuery {
+    name: String,
+    last: Option<String>,
+}
+
+pub async fn list(web: State, frame: Frame, Query(ListQuery { skip }): Query<ListQuery>) -> Result<Page> {
+    let mut lacs = web.backend().lacs().await?;
+    sort(&mut lacs);
+    let first = skip.min(lacs.len());
+    let end = lacs.len().min(first + LACS_PER_PAGE);
+    let content = html! {
+        h1 { "LACs" }
+        (card("lacs", &format!("{} connected", human::number(lacs.len() as u64)), html! {
+            (table_of(&lacs[first..end]))
+            p.legend {
+                span { "The figures cover the last five minutes. LACs with lossy lines come first." }
+                span.downloads {
+                    @if first > 0 { a href={ "/lacs?skip=" (first.saturating_sub(LACS_PER_PAGE)) } { "Previous" } }
+                    @if end < lacs.len() { a href={ "/lacs?skip=" (end) } { "Next" } }
+                }
+            }
+        }))
+    };
+    Ok(frame.within("/lacs").page("LACs", content))
+}
+
+pub async fn page(web: State, frame: Frame, Query(LacQuery { name, last }): Query<LacQuery>) -> Result<Page> {
+    let period = Period::parse(last)?;
+    let series = web.backend().series(Subject::Lac(name.clone()), period.seconds);
+    let (report, worst) = tokio::try_join!(series, web.members.worst_lines(&name))?;
+    let graph = GraphCard {
+        report: &report,
+        period: &period,
+        marks: &[],
+        page: ("/lac", &[("name", &name)]),
+        in_api: &[("lac", &name)],
+    };
+    let is_profile = web.config().lac_named(&name).is_some();
+    let (title, remark) = match name.rsplit_once('@') {
+        _ if is_profile => (name.as_str(), "all LACs of this profile".to_owned()),
+        Some((host, address)) => (host, format!("LAC at {address}")),
+        None => (name.as_str(), "LAC".to_owned()),
+    };
+    let content = html! {
+        h1 { (text(title)) " " small { (text(&remark)) } }
+        (graph.draw(frame.clock))
+        (card("worst", "Worst lines", worst_lines(&worst)))
+    };
+    Ok(frame.within("/lacs").page(title, content))
+}
+
+/// Sorts LACs by their number of lossy lines and then of sessions, the highest first.
+pub fn sort(lacs: &mut [LacInfo]) {
+    lacs.sort_by_key(|lac| Reverse((lac.lossy_lines.unwrap_or(0), lac.sessions)));
+}
+
+/// Returns the URL of a LAC's page. `address` may include a port.
+pub fn url_of(host_name: &str, address: &str) -> String {
+    let without_port = address
+        .parse()
+        .map(|address: std::net::SocketAddr| address.ip().to_string());
+    url(
+        "/lac",
+        &[(
+            "name",
+            &format!("{host_name}@{}", without_port.as_deref().unwrap_or(address)),
+        )],
+    )
+}
+
+/// Whether the search text is this LAC's address or profile, or part of its host name.
+pub fn matches(lac: &LacInfo, searched: &str) -> bool {
+    let folded = |text: &str| names::text(&names::folded(text.as_bytes()));
+    lac.address == searched || lac.profile == searched || folded(&lac.host_name).contains(&folded(searched))
+}
+
+pub fn table_of(lacs: &[LacInfo]) -> Markup {
+    let columns = [
+        Text("LAC"),
+        MoreText("Address"),
+        MoreText("Profile"),
+        Number("Sessions"),
+        Number("Loss"),
+        MoreNumber("Lossy lines"),
+        Number("Latency"),
+        MoreNumber("Download"),
+        MoreNumber("Upload"),
+    ];
+    let row = |lac: &LacInfo| {
+        [
+            link(
+                &url_of(&lac.host_name, &lac.address),
+                first_of(&[&lac.host_name, &lac.address]),
+            ),
+            text(&lac.address),
+            link(&url("/lac", &[("name", &lac.profile)]), &lac.profile),
+            figure(Some(lac.sessions), human::number),
+            loss(lac.loss_percent),
+            figure(lac.lossy_lines, human::number),
+            figure(lac.latency_mean_us, human::latency),
+            figure(lac.down_bits_per_second, human::throughput),
+            figure(lac.up_bits_per_second, human::throughput),
+        ]
+    };
+    html! { @if lacs.is_empty() { p.empty { "No LAC is connected." } } @else { (table(columns, lacs.iter().map(row))) } }
+}
+
+fn worst_lines(lines: &[WorstLine]) -> Markup {
+    let columns = [
+        Text("User"),
+        MoreText("Line"),
+        Number("Loss"),
+        Number("Latency"),
+        MoreNumber("Highest latency"),
+        MoreNumber("Download"),
+    ];
+    let row = |WorstLine {
+                   user, line, recent, ..
+               }: &WorstLine| {
+        [
+            link(&line_url([user, ""], [line, "", ""]), first_of(&[user, line])),
+            text(line),
+            loss(recent.loss_percent()),
+            figure(recent.latency_mean_us, human::latency),
+            figure(recent.latency_max_us, human::latency),
+            figure(Some(recent.rates()[0]), human::throughput),
+        ]
+    };
+    html! {
+        @if lines.is_empty() { p.empty { "No line of this LAC has been probed lately." } }
+        @else { (table(columns, lines.iter().map(row))) p.legend { "By loss and then latency, over the last five minutes." } }
+    }
+}

@@ -1,0 +1,170 @@
+//! The layout that all console pages share: header, navigation and footer.
+
+use std::convert::Infallible;
+use std::sync::{Arc, LazyLock};
+
+use axum::extract::FromRequestParts;
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use axum::response::Html;
+use holdfast_config::Role;
+use holdfast_management::api::{ApiError, ErrorCode};
+use holdfast_service::why_summary::Clock;
+use holdfast_telemetry::names::printable;
+use maud::{DOCTYPE, Markup, html};
+use time::UtcOffset;
+
+use super::ASSETS;
+use super::widgets::sentence;
+use crate::access_control::{self, CSRF_FIELD, Caller};
+use crate::{Web, credentials, now_unix_s};
+
+/// The cookie in which the console's script stores the browser's time zone, in minutes east of UTC.
+const ZONE_COOKIE: &str = "holdfast_utc_offset";
+
+static ASSET_DIGEST: LazyLock<String> =
+    LazyLock::new(|| credentials::sha256(&ASSETS.map(|(_, _, content)| content).concat())[..12].to_owned());
+
+pub type Page = Html<String>;
+
+/// The context for rendering a page: the operator's account and time zone, and the navigation state.
+#[derive(Debug)]
+pub struct Frame {
+    pub clock: Clock,
+    caller: Option<Caller>,
+    node: String,
+    /// The path of the navigation's current entry.
+    section: &'static str,
+    /// The text in the search field.
+    searched: String,
+}
+
+impl FromRequestParts<Arc<Web>> for Frame {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Infallible> {
+        Ok(Self::new(web, &parts.headers, parts.extensions.get().cloned()))
+    }
+}
+
+impl Frame {
+    pub fn new(web: &Web, headers: &HeaderMap, caller: Option<Caller>) -> Self {
+        let minutes = access_control::cookie(headers, ZONE_COOKIE).and_then(|text| text.parse::<i16>().ok());
+        let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
+        let node = &web.config().node;
+        Self {
+            clock: Clock {
+                now_unix_s: now_unix_s(),
+                offset: offset.unwrap_or(UtcOffset::UTC),
+            },
+            caller,
+            node: format!("node {} ({})", node.id, node.name),
+            section: "",
+            searched: String::new(),
+        }
+    }
+
+    pub fn within(self, section: &'static str) -> Self {
+        Self { section, ..self }
+    }
+
+    pub fn searching(self, searched: &str) -> Self {
+        let searched = searched.to_owned();
+        Self { searched, ..self }
+    }
+
+    pub fn has_role(&self, role: Role) -> bool {
+        self.caller
+            .as_ref()
+            .is_some_and(|caller| caller.account.role >= role)
+    }
+
+    /// Returns the hidden CSRF field, which every POST form must contain.
+    pub fn csrf_field(&self) -> Markup {
+        html! { input type="hidden" name=(CSRF_FIELD) value=[self.caller.as_ref().map(|caller| &caller.csrf_token)]; }
+    }
+
+    /// Renders a complete HTML document. The console's script refreshes the elements of `content` that have
+    /// an ID and the attribute `data-live`.
+    pub fn page(&self, title: &str, content: Markup) -> Page {
+        let [style, script, icon] = ASSETS.map(|(path, ..)| format!("{path}?{}", *ASSET_DIGEST));
+        let page = html! {
+            (DOCTYPE)
+            html lang="en" data-utc-offset=(self.clock.offset.whole_minutes()) {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    meta name="color-scheme" content="light dark";
+                    title { (printable(title)) " · Holdfast" }
+                    link rel="stylesheet" href=(style);
+                    link rel="icon" href=(icon);
+                    script src=(script) defer {}
+                }
+                body {
+                    a.skip href="#main" { "Skip to the content" }
+                    (self.header(&icon))
+                    div #connection role="status" {}
+                    main #main { (content) }
+                    @if self.caller.is_some() { (self.footer()) }
+                }
+            }
+        };
+        Html(page.into_string())
+    }
+
+    pub fn failure(&self, error: &ApiError) -> Page {
+        let title = match error.code {
+            ErrorCode::NotFound => "Not found",
+            ErrorCode::NotAllowed => "Not allowed",
+            ErrorCode::BadRequest | ErrorCode::TooLarge => "Invalid request",
+            ErrorCode::RateLimited => "Too many requests",
+            _ => "The request failed",
+        };
+        let content = html! {
+            section.card { h1 { (title) } p #failure { (sentence(&error.message)) } p { a href="/" { "Go to the overview" } } }
+        };
+        self.page(title, content)
+    }
+
+    fn header(&self, icon: &str) -> Markup {
+        html! {
+            header {
+                a.brand href="/" { img src=(icon) alt="" width="24" height="24"; "Holdfast" }
+                @if let Some(Caller { account, .. }) = &self.caller {
+                    nav aria-label="Main" {
+                        @for (path, name) in [("/", "Overview"), ("/lacs", "LACs")] {
+                            a href=(path) aria-current=[(path == self.section).then_some("page")] { (name) }
+                        }
+                    }
+                    form.search role="search" action="/search" {
+                        input #search type="search" name="q" value=(self.searched) required autocomplete="off" autocapitalize="none"
+                            spellcheck="false" aria-label="Search for a subscriber or a LAC" aria-keyshortcuts="/"
+                            placeholder="User, phone number, circuit ID, address or LAC";
+                        button { "Search" }
+                    }
+                    form.account method="post" action="/logout" {
+                        span { (printable(&account.name)) " " small { (account.role.name()) } }
+                        (self.csrf_field())
+                        button { "Log out" }
+                    }
+                }
+            }
+        }
+    }
+
+    fn footer(&self) -> Markup {
+        let (hours, minutes, _) = self.clock.offset.as_hms();
+        let zone = format!(
+            "UTC{}{:02}:{:02}",
+            if self.clock.offset.is_negative() { '-' } else { '+' },
+            hours.abs(),
+            minutes.abs()
+        );
+        html! {
+            footer {
+                span { "Holdfast " (env!("CARGO_PKG_VERSION")) " on " (printable(&self.node)) ". Times are " (zone) "." }
+                button #pause type="button" hidden { "Pause updates" }
+            }
+        }
+    }
+}

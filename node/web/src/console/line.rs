@@ -1,0 +1,296 @@
+//! The console page of one subscriber line: the summary of `why`, the graph, the sessions and the past calls.
+
+use axum::response::Redirect;
+use holdfast_config::Role;
+use holdfast_management::api::{
+    Backend, ErrorCode, PastCall, SeriesReport, SessionInfo, Subject, Target, WhyReport,
+};
+use holdfast_service::why_summary::{Clock, Explanation, is_online};
+use holdfast_service::{human, session_details};
+use holdfast_telemetry::names::printable;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::layout::{Frame, Page};
+use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
+use super::widgets::{GraphCard, Period, Tone, card, figure, link, sentence, table, text};
+use super::{State, first_of, lacs, line_url, login, search, url};
+use crate::Web;
+use crate::error::{Failure, Form, Query, Result};
+use crate::graph::Mark;
+
+#[derive(Deserialize)]
+pub struct LineQuery {
+    /// An exact user name, calling number, line ID or address.
+    who: String,
+    /// Selects one of the user's lines.
+    #[serde(default)]
+    line: String,
+    last: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub struct Disconnect {
+    session: Target,
+    /// Guards against a stale page, because another subscriber may have the session's IDs by now.
+    acct_session_id: String,
+    /// The page to return to.
+    #[serde(default)]
+    next: String,
+}
+
+pub async fn page(
+    web: State,
+    frame: Frame,
+    Query(LineQuery { who, line, last }): Query<LineQuery>,
+) -> Result<Page> {
+    let (period, clock, is_pinned) = (Period::parse(last)?, frame.clock, !line.is_empty());
+    let report = web
+        .backend()
+        .why_exactly(&who, is_pinned.then_some(&line))
+        .await?;
+    if report.subscribers_total > 1 && report.pseudowire.is_none() {
+        let content =
+            html! { h1 { (text(&who)) } section.card { (search::subscribers(&report, &who, clock)) } };
+        return Ok(frame.page(&who, content));
+    }
+    let explained = Explanation::new(&who, report, clock);
+    let report = &explained.report;
+    let (user, id) = measured_line(report);
+    let (series, is_of_one_id) =
+        series(&web, (user, id), is_pinned || report.sessions_total > 1, &period).await?;
+    let own_url = url("/line", &[("who", &who), ("line", &line)]);
+    let graph = GraphCard {
+        report: &series,
+        period: &period,
+        marks: &marks(report, clock),
+        page: ("/line", &[("who", &who), ("line", &line)]),
+        in_api: &[("user", user), ("line", if is_of_one_id { id } else { "" })],
+    };
+    // Prefer the user name as the title, because the search text may be only a number or an address.
+    let title = first_of(&[report.site.as_ref().map_or("", |site| &site.name), user, &who]);
+    let content = html! {
+        div.heading #title data-live {
+            h1 { (text(title)) @if !id.is_empty() && id != title { " " small { (text(id)) } } }
+            @if is_pinned { a href=(url("/line", &[("who", &who)])) { "All lines of this user" } }
+            @if report.subscribers.is_empty() { a href=(url("/search", &[("q", &who)])) { "Search for similar names" } }
+        }
+        (verdict(&explained))
+        (graph.draw(clock))
+        div #sessions data-live { @for session in &report.sessions { (session_card(session, report, &frame, &own_url)) } }
+        @if frame.has_role(Role::Support) { (trace(if is_pinned { &line } else { &who })) }
+        (card("calls", "Past calls", past_calls(report, clock)))
+    };
+    Ok(frame.page(title, content))
+}
+
+pub async fn disconnect(web: State, Form(form): Form<Disconnect>) -> Result<Redirect> {
+    let session = web.backend().session(form.session).await.ok();
+    if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
+        return Err(Failure::new(
+            ErrorCode::NotFound,
+            "that session has already ended, so nothing was disconnected",
+        ));
+    }
+    web.backend().disconnect(form.session).await?;
+    Ok(Redirect::to(login::local(&form.next)))
+}
+
+/// Returns a user's measurements, and whether they are limited to the line `id`. By default all line IDs are
+/// merged, because some LACs change the ID at each redial.
+async fn series(
+    web: &Web,
+    (user, id): (&str, &str),
+    wants_one_id: bool,
+    period: &Period,
+) -> Result<(SeriesReport, bool)> {
+    let of = |line| {
+        web.backend().series(
+            Subject::Line {
+                user: user.to_owned(),
+                line,
+            },
+            period.seconds,
+        )
+    };
+    if user.is_empty() && id.is_empty() {
+        return Ok(Default::default());
+    }
+    // Merging fails if many lines share the user name.
+    if !wants_one_id && let Ok(joined) = of(None).await {
+        return Ok((joined, false));
+    }
+    Ok((of(Some(id.to_owned())).await?, true))
+}
+
+/// Returns the user name and line ID of the newest session, or else of the last call that was online.
+fn measured_line(report: &WhyReport) -> (&str, &str) {
+    let current = report.sessions.iter().find(|it| is_online(it));
+    let current = current.map(|it| {
+        (
+            &it.user,
+            [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number],
+        )
+    });
+    let past = report
+        .past
+        .iter()
+        .find(|it| it.online_seconds.is_some())
+        .or(report.past.first());
+    let past = past.map(|it| {
+        (
+            &it.user,
+            [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number],
+        )
+    });
+    current
+        .or(past)
+        .map_or(("", ""), |(user, ids)| (user, first_of(&ids.map(String::as_str))))
+}
+
+fn verdict(Explanation { story, report }: &Explanation) -> Markup {
+    let is_up = report.sessions.iter().any(is_online)
+        || report.site.as_ref().is_some_and(|site| site.state == "called");
+    let (tone, state) = match () {
+        () if is_up && story.has_fault => (Tone::Doubtful, "Online, with a fault"),
+        () if is_up => (Tone::Good, "Online"),
+        () if !report.sessions.is_empty() => (Tone::Doubtful, "Connecting"),
+        () if report.past.is_empty() && !story.has_fault => (Tone::Plain, "No calls"),
+        () => (Tone::Bad, "Offline"),
+    };
+    html! {
+        section.card.verdict.(tone.class()) #verdict data-live aria-labelledby="verdict-heading" {
+            p data-announce { (tone.badge(state)) }
+            h2 #verdict-heading { (printable(&story.headline)) }
+            @if !story.notes.is_empty() { ul { @for note in &story.notes { li { (printable(note.trim())) } } } }
+            p.remedy { strong { "Where to look: " } (printable(&story.fault)) ". " (printable(&story.remedy)) }
+        }
+    }
+}
+
+fn marks(report: &WhyReport, clock: Clock) -> Vec<Mark> {
+    let login = |at_unix_s| Mark {
+        at_unix_s,
+        is_login: true,
+        text: format!("{}: logged in", clock.at(at_unix_s)),
+    };
+    let current = report
+        .sessions
+        .iter()
+        .filter_map(|it| Some(login(report.now_unix_s.saturating_sub(it.connected_seconds?))));
+    let past = report.past.iter().filter_map(|call| {
+        let end = Mark {
+            at_unix_s: call.over_unix_s,
+            is_login: false,
+            text: format!("{}: {}", clock.at(call.over_unix_s), call.cause),
+        };
+        Some([login(call.over_unix_s.saturating_sub(call.online_seconds?)), end])
+    });
+    current.chain(past.flatten()).collect()
+}
+
+fn session_card(session: &SessionInfo, report: &WhyReport, frame: &Frame, page: &str) -> Markup {
+    let ids = format!("{}/{}", session.tunnel_id, session.session_id);
+    let lines = session_details::lines(session);
+    // A line without a label continues the one before it.
+    let rows = lines.chunk_by(|_, (label, _)| label.is_empty());
+    let rows = rows.filter(|row| row[0].0 != "session" && row.iter().any(|(_, value)| !value.is_empty()));
+    html! {
+        section.card aria-label={ "Session " (ids) } {
+            div.heading {
+                h2 { "Session " (ids) }
+                @if report.sessions_total > 1 { a href=(url_of(session)) { "Show only this line" } }
+                @if frame.has_role(Role::Support) { (disconnect_form(session, &ids, frame, page)) }
+            }
+            dl.details {
+                @for row in rows {
+                    div {
+                        dt { (row[0].0) }
+                        dd {
+                            @for (label, value) in row.iter().filter(|(_, value)| !value.is_empty()) {
+                                @if *label == "LAC" && session.site.is_empty() {
+                                    p { (link(&lacs::url_of(&session.lac, &session.lac_address), value)) }
+                                } @else { p { (text(value)) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn disconnect_form(session: &SessionInfo, ids: &str, frame: &Frame, page: &str) -> Markup {
+    html! {
+        details.confirm {
+            summary { "Disconnect…" }
+            form method="post" action="/disconnect" {
+                p { "End this session of " strong { (text(first_of(&[&session.site, &session.user, &session.calling_number]))) } " now? The CPE normally redials automatically." }
+                input type="hidden" name="next" value=(page);
+                input type="hidden" name="session" value=(ids);
+                input type="hidden" name="acct_session_id" value=(session.acct_session_id);
+                input type="hidden" name="user" value=(printable(&session.user));
+                (frame.csrf_field())
+                button.danger { "Disconnect" }
+            }
+        }
+    }
+}
+
+fn trace(who: &str) -> Markup {
+    html! {
+        section.card aria-labelledby="trace-heading" {
+            div.heading {
+                h2 #trace-heading { "Trace" }
+                button #trace type="button" data-url=(url("/api/v1/trace", &[("who", who)])) { "Start trace" }
+            }
+            p.legend #trace-state role="status" { "Shows this subscriber's L2TP and PPP negotiation on all nodes, for up to five minutes." }
+            div #trace-lines role="log" aria-label="Trace" aria-live="off" tabindex="0" hidden {}
+        }
+    }
+}
+
+fn past_calls(report: &WhyReport, clock: Clock) -> Markup {
+    let columns = [
+        Text("Ended"),
+        Number("Online"),
+        Text("What happened"),
+        MoreText("Address"),
+        MoreText("LAC"),
+        MoreNumber("Down"),
+        MoreNumber("Up"),
+    ];
+    let is_repeated = |one: &PastCall, next: &PastCall| {
+        one.online_seconds.or(next.online_seconds).is_none() && one.cause == next.cause
+    };
+    let row = |calls: &[PastCall]| {
+        let call = &calls[0];
+        let bytes = |bytes| figure(call.online_seconds.map(|_| bytes), human::octets);
+        [
+            html! { span.nowrap { (clock.at(call.over_unix_s)) } },
+            figure(call.online_seconds, human::duration),
+            html! { (sentence(&call.cause)) @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } } },
+            text(
+                call.address
+                    .as_ref()
+                    .or(call.link_prefix.as_ref())
+                    .map_or("", String::as_str),
+            ),
+            text(first_of(&[&call.lac, &call.lac_address])),
+            bytes(call.tx_octets),
+            bytes(call.rx_octets),
+        ]
+    };
+    html! {
+        @if report.past.is_empty() { p.empty { "No earlier call is recorded." } }
+        @else { (table(columns, report.past.chunk_by(is_repeated).map(row))) }
+        @if report.past_more > 0 { p.legend { "Not shown here or in the graph: " (human::count(report.past_more, "older call")) "." } }
+    }
+}
+
+fn url_of(it: &SessionInfo) -> String {
+    line_url(
+        [&it.user, &it.site],
+        [&it.circuit_id, &it.remote_id, &it.calling_number],
+    )
+}

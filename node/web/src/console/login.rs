@@ -1,0 +1,126 @@
+//! The console's login and logout pages.
+
+use axum::Extension;
+use axum::http::header::SET_COOKIE;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::html;
+use serde::Deserialize;
+
+use super::State;
+use super::layout::{Frame, Page};
+use super::widgets::sentence;
+use crate::access_control::{Caller, LOGIN_COOKIE, Login};
+use crate::error::{Form, Query};
+use crate::server::Connection;
+use crate::{Web, now_unix_s};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Fields {
+    name: String,
+    password: String,
+    /// The page to open after the login.
+    next: String,
+}
+
+pub async fn page(frame: Frame, Query(Fields { next, .. }): Query<Fields>) -> Page {
+    form(&frame, "", &next, None)
+}
+
+pub async fn log_in(
+    web: State,
+    frame: Frame,
+    Extension(connection): Extension<Connection>,
+    Form(fields): Form<Fields>,
+) -> Response {
+    let account = match web
+        .check_password(connection.client, fields.name.trim(), fields.password)
+        .await
+    {
+        Ok(account) => account,
+        Err(failure) => {
+            return failure.with_body(form(
+                &frame,
+                &fields.name,
+                &fields.next,
+                Some(&failure.error.message),
+            ));
+        }
+    };
+    let seconds = web
+        .config()
+        .web
+        .as_ref()
+        .map_or(0, |web| web.login_duration.as_secs());
+    let login = Login {
+        logouts: web.keyring.logouts(&account.name),
+    };
+    let signed = web.keyring.sign(&account, now_unix_s() + seconds, &login);
+    (
+        [(SET_COOKIE, cookie(&web, &signed, seconds))],
+        Redirect::to(local(&fields.next)),
+    )
+        .into_response()
+}
+
+pub async fn log_out(web: State, Extension(caller): Extension<Caller>) -> Response {
+    if let Some(login) = caller.login {
+        web.keyring.log_out(&caller.account.name, login.logouts);
+    }
+    ([(SET_COOKIE, cookie(&web, "", 0))], Redirect::to("/login")).into_response()
+}
+
+/// Builds the Set-Cookie value. With `SameSite=Lax`, a link from a ticket system opens its page without a new
+/// login.
+fn cookie(web: &Web, value: &str, seconds: u64) -> String {
+    let is_tls = web.config().web.as_ref().is_some_and(|web| web.tls.is_some());
+    let secure = if is_tls { "; Secure" } else { "" };
+    format!("{LOGIN_COOKIE}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
+}
+
+/// Returns `next` if it is a local path, and `/` otherwise, to prevent an open redirect. Browsers read a
+/// backslash as a slash and skip tabs, so both are rejected.
+pub fn local(next: &str) -> &str {
+    let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && next.starts_with('/') && !next.starts_with("//") {
+        next
+    } else {
+        "/"
+    }
+}
+
+fn form(frame: &Frame, name: &str, next: &str, error: Option<&str>) -> Page {
+    let content = html! {
+        form.card.login method="post" action="/login" {
+            h1 { "Log in" }
+            @if let Some(error) = error { p.notice.bad role="alert" { (sentence(error)) } }
+            label for="name" { "Name" }
+            input #name name="name" value=(name) required autocomplete="username" autocapitalize="none" spellcheck="false" autofocus[name.is_empty()];
+            label for="password" { "Password" }
+            input #password type="password" name="password" required autocomplete="current-password" autofocus[!name.is_empty()];
+            input type="hidden" name="next" value=(local(next));
+            button.primary { "Log in" }
+        }
+    };
+    frame.page("Log in", content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_leads_only_to_a_page_of_the_console() {
+        assert_eq!(local("/line?who=a%2Fb"), "/line?who=a%2Fb");
+        for other in [
+            "",
+            "//example.org",
+            "/\\example.org",
+            "/\t/example.org",
+            "https://example.org",
+            "/a\r\nb: c",
+        ] {
+            assert_eq!(local(other), "/", "{other}");
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
+
+use holdfast_management::api::{
+    Backend, ClusterOrder, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
+    StatusReport,
+};
+use holdfast_service::why_summary::Clock;
+use holdfast_service::{aggregates, finalization, human};
+use maud::{Markup, html};
+
+use super::layout::{Frame, Page};
+use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
+use super::widgets::{Tone, card, figure, figures, sentence, table, text};
+use super::{State, lacs, url};
+use crate::error::Result;
+use crate::{graph, monitor};
+
+const LACS_SHOWN: usize = 8;
+/// Problems beyond this number are collapsed.
+const PROBLEMS_SHOWN: usize = 8;
+
+pub async fn page(web: State, frame: Frame) -> Result<Page> {
+    let backend = web.backend();
+    let (status, mut lacs) = tokio::try_join!(backend.status(false), backend.lacs())?;
+    let problems = web.members.problems(&lacs).await?;
+    let cluster = match web.config().cluster {
+        Some(_) => Some(backend.cluster(ClusterOrder::Show).await?),
+        None => None,
+    };
+    let mut counts = web.monitor.session_counts();
+    counts.retain(|(at, _)| *at < frame.clock.now_unix_s);
+    counts.push((frame.clock.now_unix_s, total(&status.sessions)));
+    lacs::sort(&mut lacs);
+    let content = html! {
+        h1.unseen { "Overview" }
+        (problem_list(&problems, frame.clock))
+        @if let Some(pending) = &status.finalization {
+            (card("upgrade", "Upgrade", html! {
+                @for line in finalization::lines(pending, frame.clock) { p { (sentence(&line)) } }
+            }))
+        }
+        section.card #totals data-live aria-label="Totals" {
+            (totals(&status, cluster.as_ref(), &lacs))
+            (graph::sessions(&counts, frame.clock, monitor::KEPT_S))
+        }
+        @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
+        @if !status.shared_networks.is_empty() {
+            (card("shared-networks", "Shared networks", html! {
+                p { "A Framed-IP-Netmask does not route these networks, because several users have addresses in them." }
+                p { (status.shared_networks.join(", ")) }
+            }))
+        }
+        (card("lacs", "LACs", html! {
+            (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)]))
+            @if lacs.len() > LACS_SHOWN { p { a href="/lacs" { "All " (human::number(lacs.len() as u64)) " LACs" } } }
+        }))
+        @if !status.aggregates.is_empty() { (card("aggregates", "Aggregate rates", aggregates(&status))) }
+        div.pair { (card("pools", "Pools", pools(&status))) (card("radius", "RADIUS servers", radius(&status))) }
+    };
+    Ok(frame.within("/").page("Overview", content))
+}
+
+fn problem_list(problems: &[Condition], clock: Clock) -> Markup {
+    // Group identical problems, because several nodes often report the same one.
+    let mut groups: Vec<Vec<&Condition>> = Vec::new();
+    for problem in problems {
+        let same = groups
+            .iter_mut()
+            .filter(|_| problem.node != 0)
+            .find(|group| group[0].text == problem.text);
+        match same {
+            Some(group) => group.push(problem),
+            None => groups.push(vec![problem]),
+        }
+    }
+    let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
+    let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, clock)) } } };
+    let tone = if groups.is_empty() { Tone::Good } else { Tone::Bad };
+    html! {
+        section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
+            h2 #problems-heading data-announce {
+                @if groups.is_empty() { "Nothing is wrong" } @else { (human::count(groups.len() as u64, "problem")) }
+            }
+            @if !first.is_empty() { (list(first)) }
+            @if !rest.is_empty() { details { summary { (rest.len()) " more" } (list(rest)) } }
+        }
+    }
+}
+
+fn problem(group: &[&Condition], clock: Clock) -> Markup {
+    let Condition {
+        code, subject, text, ..
+    } = group[0];
+    let since = group.iter().map(|it| it.since_unix_s).min().unwrap_or_default();
+    let mut nodes: Vec<String> = group
+        .iter()
+        .filter(|it| it.node != 0)
+        .map(|it| it.node.to_string())
+        .collect();
+    nodes.sort();
+    let page = match code.as_str() {
+        code if code == ConditionCode::LacLoss.name() => Some(url("/lac", &[("name", subject)])),
+        code if [
+            ConditionCode::SiteDown.name(),
+            ConditionCode::PseudowireDown.name(),
+        ]
+        .contains(&code) =>
+        {
+            Some(url("/line", &[("who", subject)]))
+        }
+        _ => None,
+    };
+    html! {
+        li {
+            span.since { "since " (clock.at(since)) small { (human::duration(clock.now_unix_s.saturating_sub(since))) } }
+            span {
+                @if !nodes.is_empty() { strong { @if nodes.len() > 1 { "Nodes " } @else { "Node " } (nodes.join(", ")) ": " } }
+                (sentence(text)) " "
+                @if let Some(page) = page { a href=(page) { "Show details" } " " }
+                code { (code) }
+            }
+        }
+    }
+}
+
+fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInfo]) -> Markup {
+    let count = |counts: &[StateCount], states: &[&str]| -> u64 {
+        counts
+            .iter()
+            .filter(|it| states.contains(&it.state.as_str()))
+            .map(|it| it.count)
+            .sum()
+    };
+    let online = count(&status.sessions, &["open", "forwarded"]);
+    let rate = |of: fn(&LacInfo) -> Option<u64>| human::throughput(lacs.iter().filter_map(of).sum());
+    let (nodes, quorum) = match cluster {
+        None => (
+            "1".to_owned(),
+            format!("standalone, up {}", human::duration(status.uptime_seconds)),
+        ),
+        Some(cluster) => {
+            let alive = cluster.nodes.iter().filter(|node| node.state == "alive").count();
+            let is_lonely = cluster
+                .conditions
+                .iter()
+                .any(|it| it.code == ConditionCode::NoQuorum.name());
+            let quorum = match cluster.leader.get() {
+                leader if leader == 0 || is_lonely => "no quorum".to_owned(),
+                leader => format!("quorum, node {leader} leads"),
+            };
+            (format!("{alive} of {}", cluster.nodes.len()), quorum)
+        }
+    };
+    figures([
+        (
+            "Sessions online",
+            human::number(online),
+            format!("{} connecting", human::number(total(&status.sessions) - online)),
+        ),
+        (
+            "Tunnels",
+            human::number(count(&status.tunnels, &["established"])),
+            format!("from {}", human::count(lacs.len() as u64, "LAC")),
+        ),
+        (
+            "Download",
+            rate(|lac| lac.down_bits_per_second),
+            format!("upload {}", rate(|lac| lac.up_bits_per_second)),
+        ),
+        ("Nodes up", nodes, quorum),
+    ])
+}
+
+fn total(counts: &[StateCount]) -> u64 {
+    counts.iter().map(|it| it.count).sum()
+}
+
+fn nodes(cluster: &ClusterStatus) -> Markup {
+    let columns = [
+        Text("Node"),
+        Text("State"),
+        Text("Role"),
+        MoreText("Address"),
+        MoreText("Version"),
+        MoreNumber("Groups"),
+        MoreNumber("Tunnels"),
+        Number("Sessions"),
+    ];
+    let row = |node: &NodeStatus| {
+        let state = match (node.state.as_str(), node.health.as_str()) {
+            ("alive", "well" | "unsteady" | "") => Tone::Good.badge("up"),
+            ("alive", health) => Tone::Doubtful.badge(health),
+            ("frozen", _) => Tone::Bad.badge("frozen"),
+            _ => Tone::Bad.badge("down"),
+        };
+        let role = match node.membership.as_str() {
+            _ if node.leader => "leader",
+            "voter" if node.witness => "witness",
+            "voter" => "follower",
+            "none" => "not a member",
+            other => other,
+        };
+        let [groups, tunnels, sessions] =
+            [node.groups.into(), node.tunnels, node.sessions].map(|count| figure(Some(count), human::number));
+        [
+            text(&node.id.to_string()),
+            state,
+            text(role),
+            text(&node.address),
+            text(&node.program),
+            groups,
+            tunnels,
+            sessions,
+        ]
+    };
+    table(columns, cluster.nodes.iter().map(row))
+}
+
+fn aggregates(status: &StatusReport) -> Markup {
+    let rows = status.aggregates.iter().flat_map(aggregates::rows).map(|row| {
+        let meter = html! {
+            @if let Some(percent) = row.percent {
+                meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {}
+            }
+        };
+        [text(&format!("{}, {}", row.name, row.direction)), meter, text(&row.used), text(&row.limit), text(&row.state)]
+    });
+    table(
+        [
+            Text("Aggregate"),
+            MoreText("Use"),
+            Number("In use"),
+            MoreNumber("Limit"),
+            Text("State"),
+        ],
+        rows,
+    )
+}
+
+fn pools(status: &StatusReport) -> Markup {
+    let addresses = status
+        .pools
+        .iter()
+        .map(|pool| (&pool.name, "IPv4", pool.in_use, pool.size));
+    let prefixes = status.prefix_pools.iter();
+    let prefixes = prefixes.map(|pool| {
+        (
+            &pool.pool,
+            if pool.delegated {
+                "IPv6 delegated"
+            } else {
+                "IPv6 link"
+            },
+            pool.in_use,
+            pool.size,
+        )
+    });
+    let row = |(name, kind, in_use, size): (&String, &str, u64, u64)| {
+        let percent = 100.0 * in_use as f64 / size.max(1) as f64;
+        let meter = html! { meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {} };
+        [
+            text(name),
+            text(kind),
+            meter,
+            text(&format!("{} of {}", human::number(in_use), human::number(size))),
+        ]
+    };
+    html! {
+        @if status.pools.is_empty() && status.prefix_pools.is_empty() { p.empty { "No pool is configured." } }
+        @else { (table([Text("Pool"), Text("Kind"), MoreText("Use"), Number("In use")], addresses.chain(prefixes).map(row))) }
+    }
+}
+
+fn radius(status: &StatusReport) -> Markup {
+    let rows = status.radius.iter().map(|server| {
+        let tone = match server.state.as_str() {
+            "alive" => Tone::Good,
+            "dead" => Tone::Bad,
+            _ => Tone::Doubtful,
+        };
+        let wait = Some(server.last_wait_us).filter(|wait| *wait > 0);
+        [
+            text(&server.address),
+            text(&server.purpose),
+            tone.badge(&server.state),
+            figure(wait, human::latency),
+            figure(Some(server.timeouts), human::number),
+        ]
+    });
+    html! {
+        @if status.radius.is_empty() { p.empty { "No RADIUS server is configured." } }
+        @else {
+            (table([Text("Server"), Text("Purpose"), Text("State"), MoreNumber("Last reply"), MoreNumber("Timeouts")], rows))
+            p.legend { "As node " (status.node_id) " sees them." }
+        }
+    }
+}

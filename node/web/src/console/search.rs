@@ -1,0 +1,138 @@
+//! The console's search by user name, phone number, circuit ID, address or LAC. A single match redirects to
+//! its page.
+
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_management::api::{Backend, Subscriber, Target, WhyReport};
+use holdfast_service::human;
+use holdfast_service::why_summary::{Clock, Explanation};
+use holdfast_telemetry::names::printable;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::layout::Frame;
+use super::widgets::Column::{MoreText, Text};
+use super::widgets::{Tone, link, sentence, table, text};
+use super::{State, first_of, lacs, line_url, url, user_url};
+use crate::error::{Query, Result};
+
+const LACS_SHOWN: usize = 20;
+
+#[derive(Deserialize)]
+pub struct SearchQuery {
+    #[serde(default)]
+    q: String,
+}
+
+pub async fn page(
+    web: State,
+    frame: Frame,
+    Query(SearchQuery { q }): Query<SearchQuery>,
+) -> Result<Response> {
+    // Surrounding spaces usually come from pasting. `why` still finds a name that really has them.
+    let searched = q.trim();
+    let go = |url: String| Ok(Redirect::to(&url).into_response());
+    if searched.is_empty() {
+        return go("/".to_owned());
+    }
+    let (report, mut lacs) = tokio::try_join!(web.backend().search(searched), web.backend().lacs())?;
+    lacs.retain(|lac| lacs::matches(lac, searched));
+    match (&report.subscribers[..], &lacs[..]) {
+        _ if report.site.is_some() || report.pseudowire.is_some() => {
+            return go(url("/line", &[("who", searched)]));
+        }
+        ([only], []) if !name(only).is_empty() && !report.subscribers_more => {
+            return go(url_of(only, searched));
+        }
+        _ => {}
+    }
+    // Try `TUNNEL/SESSION` only now, because a circuit ID of the same form takes precedence.
+    if let Ok(id @ Target::Session(..)) = searched.parse()
+        && let Ok(it) = web.backend().session(id).await
+    {
+        return go(line_url(
+            [&it.user, &it.site],
+            [&it.circuit_id, &it.remote_id, &it.calling_number],
+        ));
+    }
+    lacs::sort(&mut lacs);
+    let content = html! {
+        h1 { "Results for “" (text(searched)) "”" }
+        @if !lacs.is_empty() {
+            section.card { h2 { (human::count(lacs.len() as u64, "LAC")) } (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)])) }
+        }
+        @if report.subscribers.iter().any(|it| !name(it).is_empty()) {
+            section.card { (subscribers(&report, searched, frame.clock)) }
+        } @else {
+            @let story = Explanation::new(searched, report, frame.clock).story;
+            section.card {
+                h2 { (printable(&story.headline)) }
+                @for note in &story.notes { p { (printable(note)) } }
+                p { (printable(&story.remedy)) }
+            }
+        }
+    };
+    Ok(frame.searching(searched).page("Search", content).into_response())
+}
+
+/// Renders the table of matching subscribers, with a heading.
+pub fn subscribers(report: &WhyReport, searched: &str, clock: Clock) -> Markup {
+    let row = |it: &Subscriber| {
+        let tone = match it.state.as_str() {
+            "online" => Tone::Good,
+            "connecting" => Tone::Doubtful,
+            _ => Tone::Bad,
+        };
+        let last = it
+            .over_unix_s
+            .map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
+        let line = first_of(&[&it.circuit_id, &it.remote_id]);
+        [
+            link(&url_of(it, searched), name(it)),
+            tone.badge(&it.state),
+            text(&it.calling_number),
+            text(line),
+            text(&last.unwrap_or_default()),
+        ]
+    };
+    let columns = [
+        Text("Subscriber"),
+        Text("State"),
+        MoreText("Calling number"),
+        MoreText("Circuit or remote ID"),
+        MoreText("Last call"),
+    ];
+    let mut named: Vec<_> = report
+        .subscribers
+        .iter()
+        .filter(|it| !name(it).is_empty())
+        .collect();
+    named.sort_by_key(|it| name(it));
+    html! {
+        h2 { @if report.subscribers_more { "At least " } (human::count(report.subscribers_total, "subscriber")) }
+        (table(columns, named.into_iter().map(row)))
+        @if report.subscribers_total > report.subscribers.len() as u64 {
+            p.legend { "Only " (report.subscribers.len()) " are shown. Type more of the name or number." }
+        }
+    }
+}
+
+fn name(it: &Subscriber) -> &str {
+    first_of(&[
+        &it.site,
+        &it.user,
+        &it.circuit_id,
+        &it.remote_id,
+        &it.calling_number,
+    ])
+}
+
+/// Returns the link for a search result: to all lines of the user if the name matched, and otherwise to the
+/// matching line.
+fn url_of(it: &Subscriber, searched: &str) -> String {
+    let is_by_name = it.user.to_lowercase().contains(&searched.to_lowercase());
+    let page = if is_by_name { user_url } else { line_url };
+    page(
+        [&it.user, &it.site],
+        [&it.circuit_id, &it.remote_id, &it.calling_number],
+    )
+}

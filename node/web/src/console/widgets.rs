@@ -1,0 +1,213 @@
+//! HTML components that several console pages use: cards, tables, badges and graphs.
+
+use holdfast_management::api::{Measurement, SeriesReport};
+use holdfast_service::human;
+use holdfast_service::why_summary::Clock;
+use holdfast_telemetry::names::printable;
+use maud::{Markup, html};
+
+use super::url;
+use crate::error::{Failure, Result};
+use crate::graph::{self, Mark};
+
+/// The selectable graph periods: the value of the parameter `last`, and its label.
+const PERIODS: [(&str, &str); 5] = [
+    ("1h", "1 hour"),
+    ("6h", "6 hours"),
+    ("25h", "25 hours"),
+    ("7d", "7 days"),
+    ("30d", "30 days"),
+];
+const PERIOD_DEFAULT: &str = "25h";
+
+/// The colour of a status. The text next to it always gives the same information.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Good,
+    Doubtful,
+    Bad,
+    Plain,
+}
+
+/// How a column is laid out.
+#[derive(Clone, Copy, Debug)]
+pub enum Column {
+    Text(&'static str),
+    Number(&'static str),
+    /// `MoreText` and `MoreNumber` columns are hidden on a narrow screen.
+    MoreText(&'static str),
+    MoreNumber(&'static str),
+}
+
+/// The period of a page's graph.
+#[derive(Debug)]
+pub struct Period {
+    pub text: String,
+    pub seconds: u64,
+}
+
+impl Tone {
+    pub const fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Doubtful => "doubtful",
+            Self::Bad => "bad",
+            Self::Plain => "plain",
+        }
+    }
+
+    pub fn badge(self, text: &str) -> Markup {
+        html! { span.badge.(self.class()) { (text) } }
+    }
+}
+
+impl Column {
+    const fn parts(self) -> (&'static str, Option<&'static str>) {
+        match self {
+            Self::Text(name) => (name, None),
+            Self::Number(name) => (name, Some("number")),
+            Self::MoreText(name) => (name, Some("more")),
+            Self::MoreNumber(name) => (name, Some("number more")),
+        }
+    }
+}
+
+impl Period {
+    pub fn parse(last: Option<String>) -> Result<Self> {
+        let text = last.unwrap_or_else(|| PERIOD_DEFAULT.to_owned());
+        let seconds =
+            human::parse_period(&text).map_err(|text| Failure::bad_request(format!("last {text}")))?;
+        Ok(Self { text, seconds })
+    }
+}
+
+/// Renders a section with a heading. The console's script refreshes it periodically.
+pub fn card(id: &str, heading: &str, content: Markup) -> Markup {
+    html! { section.card #(id) data-live aria-labelledby={ (id) "-heading" } { h2 #{ (id) "-heading" } { (heading) } (content) } }
+}
+
+/// Renders a table. The first cell of each row is the row's header.
+pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [Markup; N]>) -> Markup {
+    let columns = columns.map(Column::parts);
+    html! {
+        div.table {
+            table {
+                thead { tr { @for (name, class) in columns { th scope="col" class=[class] { (name) } } } }
+                tbody {
+                    @for row in rows {
+                        tr {
+                            @for (index, (cell, (_, class))) in row.into_iter().zip(columns).enumerate() {
+                                @if index == 0 { th scope="row" class=[class] { (cell) } } @else { td class=[class] { (cell) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Renders key numbers in large type, each with its name and a remark.
+pub fn figures<const N: usize>(figures: [(&str, String, String); N]) -> Markup {
+    html! { dl.figures { @for (name, value, remark) in figures { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
+}
+
+/// Renders untrusted text safely, or a dash if it is empty.
+pub fn text(text: &str) -> Markup {
+    html! { @if text.is_empty() { span.quiet { "–" } } @else { bdi { (printable(text)) } } }
+}
+
+pub fn link(url: &str, name: &str) -> Markup {
+    html! { a href=(url) { (text(name)) } }
+}
+
+pub fn figure<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
+    text(&value.map(format).unwrap_or_default())
+}
+
+pub fn loss(percent: Option<f64>) -> Markup {
+    html! { span.alarming[percent >= Some(1.0)] { (figure(percent, human::percent)) } }
+}
+
+/// Formats a message as a sentence, with a capital letter and a full stop.
+pub fn sentence(message: &str) -> String {
+    let message = printable(message);
+    let mut characters = message.trim_end_matches('.').chars();
+    let first: String = characters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .collect();
+    format!("{first}{}.", characters.as_str())
+}
+
+/// The card with the graph of a line or a LAC.
+#[derive(Debug)]
+pub struct GraphCard<'a> {
+    pub report: &'a SeriesReport,
+    pub period: &'a Period,
+    pub marks: &'a [Mark],
+    /// The path and the parameters of the page.
+    pub page: (&'a str, &'a [(&'a str, &'a str)]),
+    /// The parameters of the same graph in the API.
+    pub in_api: &'a [(&'a str, &'a str)],
+}
+
+impl GraphCard<'_> {
+    pub fn draw(&self, clock: Clock) -> Markup {
+        let with_period =
+            |path, parameters: &[(&str, &str)], last| url(path, &[parameters, &[("last", last)]].concat());
+        let offset = clock.offset.whole_minutes().to_string();
+        let in_api = [self.in_api, &[("utc_offset_minutes", &offset)]].concat();
+        let content = html! {
+            nav.periods aria-label="Period of the graph" {
+                @for (last, name) in PERIODS {
+                    a href=(with_period(self.page.0, self.page.1, last)) aria-current=[(last == self.period.text).then_some("true")] { (name) }
+                }
+            }
+            @if self.report.bins.is_empty() {
+                p.empty { "Nothing was measured in this period." }
+            } @else {
+                (summary(&Measurement::sum(&self.report.bins)))
+                (graph::quality(self.report, clock, self.period.seconds, self.marks))
+                p.legend {
+                    @if !self.marks.is_empty() {
+                        span { span.down aria-hidden="true" { "▲ " } "Login" }
+                        span { span.loss aria-hidden="true" { "▼ " } "Disconnect" }
+                    }
+                    span { "Blank periods were not measured." }
+                    @for node in &self.report.missing_nodes { span { "Node " (node) " did not answer, so there may be more gaps." } }
+                    span.downloads {
+                        a href=(with_period("/api/v1/graph/csv", &in_api, &self.period.text)) { "CSV" }
+                        a href=(with_period("/api/v1/graph/svg", &in_api, &self.period.text)) { "SVG" }
+                    }
+                }
+            }
+        };
+        card("quality", "Quality", content)
+    }
+}
+
+fn summary(all: &Measurement) -> Markup {
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "–".to_owned());
+    let range = all.latency_min_us.zip(all.latency_max_us);
+    let range =
+        range.map(|(lowest, highest)| format!("{} to {}", human::latency(lowest), human::latency(highest)));
+    let [down, up] = all
+        .rates()
+        .map(|rate| format!("{} on average", human::throughput(rate)));
+    let probes = match all.probes {
+        0 => "not measured".to_owned(),
+        probes => format!("{} of {} probes", human::number(all.lost), human::number(probes)),
+    };
+    figures([
+        ("Loss", or_dash(all.loss_percent().map(human::percent)), probes),
+        (
+            "Latency",
+            or_dash(all.latency_mean_us.map(human::latency)),
+            range.unwrap_or_else(|| "not measured".to_owned()),
+        ),
+        ("Downloaded", human::octets(all.down_bytes), down),
+        ("Uploaded", human::octets(all.up_bytes), up),
+    ])
+}

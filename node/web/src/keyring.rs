@@ -1,0 +1,303 @@
+//! Signs console logins and graph links so that every member accepts them, without a secret in the configuration.
+//!
+//! Each node signs with a random key of its own, and sends that key to the other members over their encrypted
+//! connection. The keys are stored in the data directory, so a signature outlives the node that made it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use holdfast_cluster::NodeId;
+use holdfast_config::{AccountConfig, Config, Secret};
+use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::table::Common;
+use holdfast_telemetry::throttled;
+use ring::hmac;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::Notify;
+
+const LOG_TARGET: &str = "holdfast::web::keyring";
+
+/// The name of the key file in the data directory.
+const FILE: &str = "web-keys";
+const VERSION: u32 = 1;
+/// How often the keys are sent to the other members. They are also sent after each change.
+const SHARE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Something that can be signed. A signature for one purpose is invalid for any other.
+pub trait Claim: Serialize + DeserializeOwned {
+    const PURPOSE: &str;
+}
+
+/// The signing keys of all members, and the logout count of each account.
+#[derive(Debug)]
+pub struct Keyring {
+    common: Common,
+    keys: Mutex<Keys>,
+    changed: Notify,
+}
+
+/// The content of the file, and of a message to the other members.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Keys {
+    version: u32,
+    keys: BTreeMap<u64, [u8; 32]>,
+    /// The logout count of each account. A login with a lower count is invalid.
+    logouts: BTreeMap<String, u64>,
+}
+
+/// The signer, the account, the expiry in seconds since 1970, and the claim.
+type Payload<T> = (u64, String, u64, T);
+
+impl Keyring {
+    /// Loads or creates this node's key. Must be called inside a tokio runtime.
+    pub fn start(common: Common) -> Arc<Self> {
+        let node = common.config.load().node.clone();
+        let stored = load(&node.data_dir.join(FILE));
+        let mut keys = Keys {
+            version: VERSION,
+            ..stored.clone()
+        };
+        keys.keys.entry(node.id.get()).or_insert_with(rand::random);
+        let keyring = Arc::new(Self {
+            common,
+            keys: Mutex::new(keys),
+            changed: Notify::new(),
+        });
+        if let Some(members) = &keyring.common.members {
+            members.topics().listen(Topic::Keyring, keyring.clone());
+        }
+        tokio::spawn(keyring.clone().keep(stored));
+        keyring
+    }
+
+    /// Signs a claim for use in a URL or a cookie. The signature becomes invalid when the account's password
+    /// or token changes.
+    pub fn sign<T: Claim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
+        let signer = self.common.config.load().node.id.get();
+        self.keys().sign(signer, account, expires_unix_s, claim)
+    }
+
+    /// Returns the account and the claim in `text`, if a member has signed it and it has not expired.
+    pub fn verify<'c, T: Claim>(&self, config: &'c Config, text: &str) -> Option<(&'c AccountConfig, T)> {
+        self.keys().verify(config, super::now_unix_s(), text)
+    }
+
+    pub fn logouts(&self, account: &str) -> u64 {
+        self.keys().logouts.get(account).copied().unwrap_or(0)
+    }
+
+    /// Ends all logins of an account, on all members.
+    pub fn log_out(&self, account: &str, login: u64) {
+        self.keys().note_logouts(account, login + 1);
+        self.changed.notify_one();
+    }
+
+    async fn keep(self: Arc<Self>, mut stored: Keys) {
+        loop {
+            let config = self.common.config.load_full();
+            let keys = {
+                let mut keys = self.keys();
+                keys.logouts.retain(|name, _| config.account(name).is_some());
+                keys.clone()
+            };
+            if let Some(members) = &self.common.members {
+                members
+                    .peers()
+                    .order_all(&Topic::Keyring.encode(json!(keys).to_string().as_bytes()));
+            }
+            if keys != stored {
+                let (file, text) = (config.node.data_dir.join(FILE), json!(keys).to_string());
+                match tokio::task::spawn_blocking(move || store(&file, &text)).await {
+                    Ok(Ok(())) => stored = keys,
+                    Ok(Err(error)) => throttled!(
+                        warn,
+                        target: LOG_TARGET,
+                        "cannot write {FILE} in the data directory: {error}; console logins and graph links may end when this node restarts"
+                    ),
+                    Err(_) => {}
+                }
+            }
+            let _ = tokio::time::timeout(SHARE_INTERVAL, self.changed.notified()).await;
+        }
+    }
+
+    fn keys(&self) -> MutexGuard<'_, Keys> {
+        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Listener for Keyring {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        if let Ok(theirs) = serde_json::from_slice(message) {
+            self.keys().merge(from.get(), theirs);
+        }
+    }
+}
+
+impl Keys {
+    fn sign<T: Claim>(&self, signer: u64, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
+        let payload = BASE64.encode(json!((signer, &account.name, expires_unix_s, claim)).to_string());
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.keys[&signer]);
+        let signature = hmac::sign(&key, &signed::<T>(account, &payload));
+        format!("{payload}.{}", BASE64.encode(signature))
+    }
+
+    fn verify<'c, T: Claim>(
+        &self,
+        config: &'c Config,
+        now_s: u64,
+        text: &str,
+    ) -> Option<(&'c AccountConfig, T)> {
+        let (payload, signature) = text.split_once('.')?;
+        let (signer, name, expires_unix_s, claim): Payload<T> =
+            serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()?;
+        let is_member = config.node.id.get() == signer || config.has_member(NodeId::new(signer));
+        let (account, key) = (
+            config.account(&name)?,
+            self.keys.get(&signer).filter(|_| is_member)?,
+        );
+        let key = hmac::Key::new(hmac::HMAC_SHA256, key);
+        hmac::verify(
+            &key,
+            &signed::<T>(account, payload),
+            &BASE64.decode(signature).ok()?,
+        )
+        .ok()?;
+        (now_s < expires_unix_s).then_some((account, claim))
+    }
+
+    /// Merges the keys that member `from` has sent. A member can replace only its own key. Its copies of
+    /// other keys only fill gaps, such as the key of a node that is down.
+    fn merge(&mut self, from: u64, theirs: Self) {
+        for (node, key) in theirs.keys {
+            if node == from || !self.keys.contains_key(&node) {
+                self.keys.insert(node, key);
+            }
+        }
+        for (account, count) in &theirs.logouts {
+            self.note_logouts(account, *count);
+        }
+    }
+
+    fn note_logouts(&mut self, account: &str, count: u64) {
+        let known = self.logouts.entry(account.to_owned()).or_default();
+        *known = count.max(*known);
+    }
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.keys.keys()).finish()
+    }
+}
+
+fn signed<T: Claim>(account: &AccountConfig, payload: &str) -> Vec<u8> {
+    let [password, token] = [&account.password_hash, &account.token_hash]
+        .map(|hash| hash.as_ref().map_or(&[][..], Secret::expose));
+    [T::PURPOSE.as_bytes(), password, token, payload.as_bytes()].join(&b'\n')
+}
+
+fn load(file: &Path) -> Keys {
+    let parse =
+        |text: Vec<u8>| serde_json::from_slice(&text).map_err(|_| io::Error::other("the file is damaged"));
+    fs::read(file).and_then(parse).unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "cannot read {}: {error}; the console logins and graph links of this node have ended",
+                file.display()
+            );
+        }
+        Keys::default()
+    })
+}
+
+fn store(file: &Path, text: &str) -> io::Result<()> {
+    let new = file.with_extension("new");
+    let mut written = fs::File::create(&new)?;
+    written.write_all(text.as_bytes())?;
+    written.sync_data()?;
+    fs::rename(new, file)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::test_config;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Number<const IS_LOGIN: bool>(u8);
+
+    impl<const IS_LOGIN: bool> Claim for Number<IS_LOGIN> {
+        const PURPOSE: &str = if IS_LOGIN { "login" } else { "link" };
+    }
+
+    fn config(digit: &str) -> Config {
+        test_config::with(&format!(
+            "[[account]]\nname = \"ann\"\nrole = \"read\"\ntoken_hash = \"sha256:{}\"\n",
+            digit.repeat(64)
+        ))
+    }
+
+    fn keys(of: &[(u64, u8)]) -> Keys {
+        Keys {
+            keys: of.iter().map(|(node, byte)| (*node, [*byte; 32])).collect(),
+            ..Keys::default()
+        }
+    }
+
+    #[test]
+    fn a_signature_holds_only_for_its_text_purpose_time_credentials_and_members() {
+        let (keys, same) = (keys(&[(1, 1), (2, 2)]), config("a"));
+        let text = keys.sign(1, &same.accounts[0], 100, &Number::<true>(7));
+        let claim = |config: &Config, now_s, text: &str| {
+            keys.verify::<Number<true>>(config, now_s, text).map(|it| it.1.0)
+        };
+        assert_eq!(claim(&same, 99, &text), Some(7));
+        assert_eq!(claim(&same, 100, &text), None);
+        assert_eq!(claim(&config("b"), 99, &text), None);
+        assert!(keys.verify::<Number<false>>(&same, 99, &text).is_none());
+        assert_eq!(
+            claim(
+                &same,
+                99,
+                &keys.sign(2, &same.accounts[0], 100, &Number::<true>(7))
+            ),
+            None
+        );
+        for at in 0..text.len() {
+            let mut changed = text.clone();
+            changed.replace_range(at..=at, if &text[at..=at] == "A" { "B" } else { "A" });
+            assert_eq!(claim(&same, 99, &changed), None, "{at}");
+            assert_eq!(claim(&same, 99, &text[..at]), None, "{at}");
+        }
+    }
+
+    #[test]
+    fn only_a_member_itself_replaces_its_key() {
+        let mut ours = keys(&[(1, 1), (2, 2), (3, 3)]);
+        ours.merge(2, keys(&[(1, 9), (2, 9), (3, 9), (4, 9)]));
+        assert!(ours == keys(&[(1, 1), (2, 9), (3, 3), (4, 9)]));
+    }
+
+    #[test]
+    fn a_file_of_version_1_opens() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = format!(
+            r#"{{"version":1,"keys":{{"2":{:?}}},"logouts":{{"ann":3}}}}"#,
+            [5; 32]
+        );
+        store(file.path(), &text).unwrap();
+        let loaded = load(file.path());
+        assert_eq!((loaded.keys[&2], loaded.logouts["ann"]), ([5; 32], 3));
+    }
+}

@@ -1,0 +1,92 @@
+//! The HTTP API and the web console. See `docs/design/web.md`.
+//!
+//! ```text
+//!   server (its own thread) -> access control and audit log -> api or console -> service -> operator
+//! ```
+//!
+//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
+
+mod access_control;
+mod api;
+mod audit;
+mod console;
+pub mod credentials;
+mod error;
+mod graph;
+mod keyring;
+mod monitor;
+mod server;
+mod throttle;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::HeaderValue;
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::response::Response;
+
+pub use self::server::{Server, StartError};
+use holdfast_config::Config;
+use holdfast_operator::NodeBackend;
+use holdfast_operator::cluster::member_rpc::AllMembers;
+use holdfast_telemetry::metrics::Metrics;
+
+/// The Content-Security-Policy: no inline script or style, nothing from another origin, and no framing.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+/// The state that all request handlers share.
+#[derive(Debug)]
+struct Web {
+    members: Arc<AllMembers>,
+    keyring: Arc<keyring::Keyring>,
+    limits: access_control::Limits,
+    monitor: monitor::Monitor,
+}
+
+impl Web {
+    /// Starts the background tasks on the current runtime, and returns all routes.
+    fn start(members: Arc<AllMembers>) -> Router {
+        let web = Arc::new(Self {
+            keyring: keyring::Keyring::start(members.common().clone()),
+            limits: access_control::Limits::new(&members.common().metrics),
+            monitor: monitor::Monitor::default(),
+            members,
+        });
+        tokio::spawn(monitor::keep(web.clone()));
+        api::router(&web).merge(console::router(&web)).with_state(web)
+    }
+
+    fn backend(&self) -> &Arc<NodeBackend> {
+        self.members.backend()
+    }
+
+    fn config(&self) -> Arc<Config> {
+        self.members.common().config.load_full()
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.members.common().metrics
+    }
+}
+
+/// Adds the security headers that every response has.
+fn hardened(mut response: Response) -> Response {
+    let headers = [
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (REFERRER_POLICY, "same-origin"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    for (name, value) in headers {
+        response
+            .headers_mut()
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+fn now_unix_s() -> u64 {
+    holdfast_io::clock::unix().as_secs()
+}

@@ -1,0 +1,155 @@
+//! The thread that serves the HTTP API and the console. No task of the node runs on it, so a flood of requests or TLS
+//! handshakes delays nothing else.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::response::{IntoResponse, Response};
+use holdfast_config::WebConfig;
+use holdfast_management::api::ErrorCode;
+use holdfast_monitoring::http::connections::{self, Stream};
+use holdfast_monitoring::http::{Certificate, Slot, Slots};
+use holdfast_operator::cluster::member_rpc::AllMembers;
+use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use tokio::runtime::{Builder, Handle};
+
+use super::error::Failure;
+use super::{Web, hardened};
+
+const LOG_TARGET: &str = "holdfast::web::server";
+
+/// Threads for searches, disk reads and password checks. With the server's own thread, they bound its CPU use.
+const BLOCKING_THREADS: usize = 3;
+
+/// Why the server cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot listen for the HTTP API on {0}: {1}; check [web] listen")]
+    Listen(SocketAddr, io::Error),
+    #[error("cannot serve the HTTP API over TLS: {0}; check [web] certificate and key")]
+    Certificate(String),
+    #[error("cannot start the thread of the HTTP API: {0}")]
+    Thread(#[from] io::Error),
+}
+
+/// Handle of the web server, which runs until the process exits.
+#[derive(Debug)]
+pub struct Server {
+    runtime: Handle,
+    certificate: Option<Arc<Certificate>>,
+    slots: Arc<Slots>,
+    site: Arc<Site>,
+}
+
+/// The connection on which a request has arrived.
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub client: IpAddr,
+    pub slot: Arc<Slot>,
+}
+
+struct Site {
+    /// Empty while the node starts.
+    router: OnceLock<Router>,
+    starting: Box<dyn Fn() -> String + Send + Sync>,
+    metrics: Arc<Metrics>,
+}
+
+impl Server {
+    /// Starts the server's thread. Until [`Self::hand_over`], every request is refused with the text that
+    /// `starting` returns.
+    pub fn start(
+        config: &WebConfig,
+        metrics: Arc<Metrics>,
+        starting: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        let certificate = config.tls.clone().map(|files| Certificate::read("[web]", files));
+        let certificate = certificate.transpose().map_err(StartError::Certificate)?;
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(BLOCKING_THREADS)
+            .thread_name("web-blocking")
+            .build()?;
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new().name("web".into());
+        thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+        Ok(Self {
+            runtime: handle,
+            certificate: certificate.map(Arc::new),
+            slots: Slots::new(metrics.clone(), Limit::WebConnections),
+            site: Arc::new(Site {
+                router: OnceLock::new(),
+                starting: Box::new(starting),
+                metrics,
+            }),
+        })
+    }
+
+    /// Starts listening on `address`.
+    pub fn listen(&self, address: SocketAddr) -> Result<(), StartError> {
+        let _on_own_thread = self.runtime.enter();
+        let listener = connections::listen(address).map_err(|error| StartError::Listen(address, error))?;
+        let site = self.site.clone();
+        let speak = move |stream, client: SocketAddr, slot| {
+            let client = client.ip().to_canonical();
+            site.clone().speak(stream, Connection { client, slot })
+        };
+        tokio::spawn(connections::accept(
+            listener,
+            self.certificate.clone(),
+            self.slots.clone(),
+            speak,
+        ));
+        tracing::info!(target: LOG_TARGET, %address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
+        Ok(())
+    }
+
+    /// Enables the routes. Call it when the node is ready.
+    pub fn hand_over(&self, members: Arc<AllMembers>) {
+        let site = self.site.clone();
+        self.runtime
+            .spawn(async move { _ = site.router.set(Web::start(members)) });
+    }
+}
+
+impl Site {
+    async fn speak(self: Arc<Self>, stream: Box<dyn Stream>, connection: Connection) {
+        let service = service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(connection.clone());
+            async { Ok::<_, Infallible>(hardened(self.answer(request).await)) }
+        });
+        if let Err(error) = connections::http1()
+            .serve_connection(TokioIo::new(stream), service)
+            .await
+        {
+            tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
+        }
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Response {
+        self.metrics.count(Counter::WebRequests);
+        // Yield, so that pipelined requests cannot starve other connections.
+        tokio::task::yield_now().await;
+        let Some(router) = self.router.get() else {
+            return Failure::new(ErrorCode::Unavailable, (self.starting)()).into_response();
+        };
+        let Ok(response) = TowerToHyperService::new(router.clone()).call(request).await;
+        let is_bad = response.status() == hyper::StatusCode::BAD_REQUEST;
+        self.metrics.add(Counter::WebBadRequests, is_bad.into());
+        response
+    }
+}
+
+impl std::fmt::Debug for Site {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Site").finish_non_exhaustive()
+    }
+}

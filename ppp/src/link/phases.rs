@@ -1,0 +1,456 @@
+//! The state machine that runs LCP and moves a link through its phases (RFC 1661 §3.2). It is boxed, and
+//! dropped while an open link is idle.
+
+use std::time::Duration;
+
+use super::commit_gate::{InFlight, Together};
+use super::encryption::Ccp;
+use super::network::NcpLayer;
+use super::{Counter, Output, Shared};
+use crate::auth::{Authenticator, Supplicant};
+use crate::automaton::{Event, State};
+use crate::disconnect_cause::{Cause, Direction};
+use crate::frame::Frame;
+use crate::iana::{code, protocol};
+use crate::lcp::options::{LcpOptions, Side};
+use crate::mppe::Status;
+use crate::ncp::Ncp;
+use crate::negotiator::{Effect, Negotiator, Run, Trouble};
+use crate::packet::{HEADER, Packet};
+use crate::proxy::Proxy;
+
+/// The time limit for a graceful close, including the commit. After it, the link ends without notifying the
+/// peer.
+const CLOSE_LIMIT: Duration = Duration::from_secs(10);
+
+/// The phases of a link. There is no Dead variant, because a dead link has no state machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Establish,
+    Authenticate,
+    Network,
+    Terminate,
+}
+
+/// An event that takes LCP out of Opened. It is held until the removal of the row is committed.
+#[derive(Debug)]
+pub(super) enum Leaving {
+    /// The peer's latest packet that takes LCP out of Opened.
+    Packet(Vec<u8>),
+    /// The peer sent a Protocol-Reject for LCP.
+    Rejected,
+    /// The local side closes the link.
+    Close,
+}
+
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) phase: Phase,
+    pub(super) lcp: Negotiator,
+    pub(super) options: LcpOptions,
+    pub(super) auth: Option<Authenticator>,
+    /// The authentication state in the client role.
+    pub(super) supplicant: Option<Supplicant>,
+    /// Set until an NCP frame from the peer shows that the authentication reply has arrived.
+    pub(super) answer_unconfirmed: bool,
+    /// The serial of the authentication request that the application is verifying.
+    pub(super) judging: Option<u32>,
+    pub(super) user: Vec<u8>,
+    /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
+    pub(super) ccp: Option<Ccp>,
+    pub(super) ncps: Vec<NcpLayer>,
+    pub(super) leaving: Option<Leaving>,
+    pub(super) in_flight: Option<InFlight>,
+    pub(super) together: Together,
+    pub(super) setup_deadline: Option<Duration>,
+    close_deadline: Option<Duration>,
+    /// Why the link is ending.
+    ending: Option<Cause>,
+    /// Whether any LCP packet has been received from the peer.
+    heard_lcp: bool,
+    /// Whether the peer sent a Terminate-Request before LCP was open.
+    peer_gave_up: bool,
+}
+
+impl Machine {
+    fn new(phase: Phase, lcp: Negotiator, options: LcpOptions) -> Self {
+        Self {
+            phase,
+            lcp,
+            options,
+            auth: None,
+            supplicant: None,
+            answer_unconfirmed: false,
+            judging: None,
+            user: Vec::new(),
+            ccp: None,
+            ncps: Vec::new(),
+            leaving: None,
+            in_flight: None,
+            together: Together::No,
+            setup_deadline: None,
+            close_deadline: None,
+            ending: None,
+            heard_lcp: false,
+            peer_gave_up: false,
+        }
+    }
+
+    /// Starts LCP negotiation, or skips it if the LAC's proxy LCP is acceptable.
+    pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut Shared) -> Self {
+        let id = shared.random.octet();
+        let random = shared.random.fork();
+        let config = shared.config.clone();
+        let accepted = proxy.filter(|_| config.accept_proxy).and_then(|proxy| {
+            let options = proxy.lcp(&config, shared.random.fork())?;
+            Some((proxy, options))
+        });
+        let Some((proxy, options)) = accepted else {
+            if proxy.is_some() {
+                shared.outputs.count(Counter::ProxyLcpRefused);
+            }
+            let mut machine = Self::new(
+                Phase::Establish,
+                Negotiator::new(id),
+                LcpOptions::new(&config, random),
+            );
+            machine.setup_deadline = Some(now + config.setup_timeout);
+            machine.run_lcp(now, shared, |lcp, options, run| lcp.start(options, run));
+            return machine;
+        };
+        let mut machine = Self::new(Phase::Establish, Negotiator::opened(id, &config), options);
+        machine.heard_lcp = true;
+        machine.setup_deadline = Some(now + config.setup_timeout);
+        machine.authenticate_by_proxy(now, proxy, shared);
+        machine
+    }
+
+    /// Rebuilds the state machine of an open link from its row.
+    pub(super) fn open(shared: &mut Shared) -> Self {
+        let row = shared
+            .row
+            .as_ref()
+            .expect("a link without a machine is open or dead");
+        let (ours, mut peer) = row.sides();
+        let config = shared.config.clone();
+        let mut auth = row.auth;
+        if config.calling.is_some() {
+            peer.auth = auth.take();
+        }
+        let options = LcpOptions::agreed(&config, shared.random.fork(), ours, peer, auth);
+        let lcp = Negotiator::opened(shared.random.octet(), &config);
+        let mut machine = Self::new(Phase::Network, lcp, options);
+        machine.heard_lcp = true;
+        machine.user.clone_from(&row.user);
+        let answered = shared.answered.take().map(|answered| *answered);
+        machine.auth = auth.and_then(|method| Authenticator::open(method, answered));
+        let open = row
+            .ncps
+            .iter()
+            .map(|open| NcpLayer::opened(open, &mut shared.random, &config));
+        machine.ncps = open.collect();
+        let waiting = row
+            .granted
+            .iter()
+            .map(|granted| NcpLayer::waiting(granted, &mut shared.random, &config));
+        machine.ncps.extend(waiting);
+        machine
+    }
+
+    /// Returns whether the link is open, with no negotiation or commit in progress.
+    pub(super) fn is_at_rest(&self, shared: &Shared) -> bool {
+        self.phase == Phase::Network
+            && self.lcp.state() == State::Opened
+            && self.leaving.is_none()
+            && self.in_flight.is_none()
+            && shared.row.is_some()
+            && self.supplicant.as_ref().and_then(Supplicant::deadline).is_none()
+            && self.ncps.iter().all(NcpLayer::is_at_rest)
+    }
+
+    /// Returns the local and the peer's LCP parameters, if LCP is open.
+    pub(super) fn agreed(&self) -> Option<(Side, Side)> {
+        self.lcp
+            .answers_echoes()
+            .then(|| (self.options.ours(), self.options.peer()))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        let own = [
+            self.lcp.deadline(),
+            self.setup_deadline,
+            self.close_deadline,
+            self.together.deadline(),
+        ];
+        let auth = self.auth.as_ref().and_then(Authenticator::deadline);
+        let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
+        own.into_iter()
+            .chain([auth, proof, self.ccp.as_ref().and_then(Ccp::deadline)])
+            .flatten()
+            .chain(self.ncps.iter().filter_map(NcpLayer::deadline))
+            .min()
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Duration, shared: &mut Shared) {
+        let due = |deadline: Option<Duration>| deadline.is_some_and(|deadline| now >= deadline);
+        if due(self.close_deadline) {
+            return self.abandon(self.ending.unwrap_or(Cause::Administrative), shared);
+        }
+        if due(self.setup_deadline) {
+            return self.setup_timed_out(now, shared);
+        }
+        self.run_lcp(now, shared, |lcp, options, run| lcp.handle_timeout(options, run));
+        self.auth_timeout(now, shared);
+        self.proof_timeout(now, shared);
+        self.ccp_timeout(now, shared);
+        self.ncp_timeouts(now, shared);
+    }
+
+    /// Ends a link that did not open in time. If a row exists or a commit is pending, the link ends silently,
+    /// because a Terminate-Request would have to wait for the row's removal.
+    fn setup_timed_out(&mut self, now: Duration, shared: &mut Shared) {
+        self.setup_deadline = None;
+        let cause = match self.phase {
+            Phase::Establish | Phase::Terminate => self.lcp_timeout(),
+            Phase::Authenticate => Cause::AuthTimeout(self.options.auth()),
+            Phase::Network => self
+                .ncps
+                .first()
+                .map_or(Cause::NoNcp(None), |layer| Cause::NcpTimeout(layer.ncp())),
+        };
+        if shared.row.is_some() || self.in_flight.is_some() {
+            self.abandon(cause, shared);
+        } else {
+            self.close(now, cause, shared);
+        }
+    }
+
+    fn lcp_timeout(&self) -> Cause {
+        match (self.peer_gave_up, self.heard_lcp) {
+            (true, _) => Cause::Terminated(Direction::Peer),
+            (false, true) => Cause::LcpTimeout,
+            (false, false) => Cause::NoLcp,
+        }
+    }
+
+    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut Shared) {
+        if frame.protocol == protocol::LCP {
+            return self.handle_lcp(now, frame.information, shared);
+        }
+        if self.lcp.state() != State::Opened || self.leaving.is_some() {
+            return shared.outputs.count(Counter::WrongPhase);
+        }
+        if protocol::is_network_control(frame.protocol) {
+            self.answer_unconfirmed = false;
+        }
+        match (frame.protocol, Ncp::from_protocol(frame.protocol)) {
+            (protocol::PAP | protocol::CHAP, _) if shared.config.calling.is_some() => {
+                self.handle_proof(now, frame, shared);
+            }
+            (protocol::PAP | protocol::CHAP, _) => self.handle_auth(frame, shared),
+            // Before the network phase, all other protocols are discarded, whether supported or not
+            // (RFC 1661 §3.5).
+            _ if self.phase != Phase::Network => shared.outputs.count(Counter::WrongPhase),
+            (_, Some(ncp)) if self.ncps.iter().any(|layer| layer.ncp() == ncp) => {
+                self.handle_ncp(now, ncp, frame.information, shared);
+            }
+            (_, Some(ncp))
+                if self
+                    .ccp
+                    .as_mut()
+                    .is_some_and(|ccp| ccp.keep_early(ncp, frame.information)) => {}
+            (protocol::CCP, _) if shared.mppe_status() != Status::Off => {
+                self.handle_ccp(now, frame.information, shared);
+            }
+            _ => self.reject_protocol(now, frame, shared),
+        }
+    }
+
+    /// Sends a Protocol-Reject (RFC 1661 §5.7), truncated to the peer's MRU.
+    fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut Shared) {
+        shared.outputs.count(Counter::UnknownProtocol);
+        if !shared.rejections.allow(now) {
+            return shared.outputs.count(Counter::Discarded);
+        }
+        let mut data = [&frame.protocol.to_be_bytes(), frame.information].concat();
+        data.truncate(usize::from(self.options.peer().mru).saturating_sub(HEADER));
+        shared.send_lcp(code::PROTOCOL_REJECT, &data);
+    }
+
+    fn handle_lcp(&mut self, now: Duration, octets: &[u8], shared: &mut Shared) {
+        let Ok(packet) = Packet::parse_control(octets) else {
+            return shared.outputs.count(Counter::MalformedPacket);
+        };
+        self.heard_lcp = true;
+        match packet.code {
+            code::PROTOCOL_REJECT => return self.handle_protocol_reject(now, &packet, shared),
+            code::IDENTIFICATION | code::TIME_REMAINING => return shared.outputs.count(Counter::Information),
+            code::CODE_REJECT if packet.data.first() == Some(&code::ECHO_REQUEST) => {
+                shared.keepalive.refuse()
+            }
+            _ => {}
+        }
+        if self.lcp.would_leave(&packet) {
+            return self.leave(Leaving::Packet(packet.encode()));
+        }
+        self.peer_gave_up = packet.code == code::TERMINATE_REQUEST;
+        self.feed_lcp(now, &packet, shared);
+    }
+
+    /// Holds an event that takes LCP out of Opened until the row is removed. A held local close is never
+    /// replaced. A held termination by the peer is not replaced by a renegotiation (RFC 1661 §4.1, Stopping).
+    fn leave(&mut self, reason: Leaving) {
+        let stays = match &self.leaving {
+            None => false,
+            Some(Leaving::Close) => true,
+            Some(before) => self.end_by(before).is_some() && self.end_by(&reason).is_none(),
+        };
+        if !stays {
+            self.leaving = Some(reason);
+        }
+    }
+
+    /// Returns the cause with which this event ends the link, or `None` if it starts a renegotiation.
+    pub(super) fn end_by(&self, leaving: &Leaving) -> Option<Cause> {
+        match leaving {
+            Leaving::Packet(octets) => {
+                let terminates = octets.first() == Some(&code::TERMINATE_REQUEST);
+                terminates.then_some(Cause::Terminated(Direction::Peer))
+            }
+            Leaving::Rejected => Some(Cause::NoLcp),
+            Leaving::Close => self.ending,
+        }
+    }
+
+    /// Ends the link from our side.
+    pub(super) fn close(&mut self, now: Duration, cause: Cause, shared: &mut Shared) {
+        if self.ending.is_some() || shared.finished {
+            return;
+        }
+        self.ending = Some(cause);
+        self.setup_deadline = None;
+        self.close_deadline = Some(now + CLOSE_LIMIT);
+        self.leaving = Some(Leaving::Close);
+    }
+
+    /// Ends the link without notifying the peer.
+    pub(super) fn abandon(&mut self, cause: Cause, shared: &mut Shared) {
+        for layer in &self.ncps {
+            if layer.state() == State::Opened {
+                shared.outputs.push(Output::Down(layer.ncp()));
+            }
+        }
+        shared.finish(cause);
+    }
+
+    /// Processes the held event, now that the row is removed and LCP may leave Opened.
+    pub(super) fn follow(&mut self, now: Duration, leaving: &Leaving, shared: &mut Shared) {
+        if self.lcp.state() == State::Opened && !matches!(leaving, Leaving::Close) {
+            let config = shared.config.clone();
+            self.options.reset(&config);
+        }
+        self.ending = self.end_by(leaving).or(self.ending);
+        match leaving {
+            Leaving::Packet(octets) => {
+                let packet = Packet::parse(octets).expect("it was parsed when it came");
+                self.feed_lcp(now, &packet, shared);
+            }
+            Leaving::Rejected => {
+                self.run_lcp(now, shared, |lcp, options, run| {
+                    lcp.happen(Event::FatalReject, options, run)
+                });
+            }
+            Leaving::Close => {
+                self.phase = Phase::Terminate;
+                self.run_lcp(now, shared, |lcp, options, run| {
+                    lcp.happen(Event::Close, options, run)
+                });
+            }
+        }
+    }
+
+    fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+        let fed = self.run_lcp(now, shared, |lcp, options, run| {
+            lcp.handle_packet(packet, options, run)
+        });
+        match fed {
+            Ok(()) => {}
+            Err(Trouble::Discard) => shared.outputs.count(Counter::Discarded),
+            Err(Trouble::Fatal(cause)) => self.close(now, cause, shared),
+        }
+    }
+
+    fn handle_protocol_reject(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+        let Some((protocol, _)) = packet.data.split_first_chunk::<2>() else {
+            return shared.outputs.count(Counter::MalformedPacket);
+        };
+        if self.lcp.state() != State::Opened {
+            return shared.outputs.count(Counter::WrongPhase);
+        }
+        shared.outputs.count(Counter::ProtocolRejected);
+        let protocol = u16::from_be_bytes(*protocol);
+        let auth = self.options.auth().filter(|method| method.protocol() == protocol);
+        match (protocol, Ncp::from_protocol(protocol), auth) {
+            (protocol::LCP, _, _) => self.leave(Leaving::Rejected),
+            (protocol::CCP, _, _) => self.ccp_rejected(now, shared),
+            (_, Some(ncp), _) => self.ncp_rejected(now, ncp, shared),
+            (_, None, Some(method)) if self.phase == Phase::Authenticate => {
+                self.close(now, Cause::AuthUnacceptable(method), shared);
+            }
+            _ => {}
+        }
+    }
+
+    fn run_lcp<R>(
+        &mut self,
+        now: Duration,
+        shared: &mut Shared,
+        act: impl FnOnce(&mut Negotiator, &mut LcpOptions, &mut Run<'_>) -> R,
+    ) -> R {
+        let config = shared.config.clone();
+        let peer_mru = self.options.peer().mru;
+        let mut run = Run {
+            now,
+            config: &config,
+            peer_mru,
+            effects: Vec::new(),
+        };
+        let result = act(&mut self.lcp, &mut self.options, &mut run);
+        for effect in run.effects {
+            match effect {
+                Effect::Send(packet) => shared.send_packet(now, protocol::LCP, &packet),
+                Effect::Up => self.authenticate(now, shared),
+                Effect::Down => self.lcp_down(now, shared),
+                Effect::Finished { timed_out } => {
+                    let cause = if timed_out {
+                        self.lcp_timeout()
+                    } else {
+                        Cause::NoLcp
+                    };
+                    shared.finish(self.ending.unwrap_or(cause));
+                }
+            }
+        }
+        result
+    }
+
+    /// Resets authentication, CCP and the network protocols after LCP has left Opened.
+    fn lcp_down(&mut self, now: Duration, shared: &mut Shared) {
+        self.take_ncps_down(now, shared);
+        self.ccp = None;
+        self.auth = None;
+        self.supplicant = None;
+        self.answer_unconfirmed = false;
+        self.judging = None;
+        self.user.clear();
+        shared.keepalive.stop();
+        shared.data_seen = false;
+        if self.ending.is_some() {
+            self.phase = Phase::Terminate;
+        } else {
+            shared.encryption = None;
+            self.phase = Phase::Establish;
+            self.setup_deadline = Some(now + shared.config.setup_timeout);
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! Tests a link in the client role against a link in the server role.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_ppp::{
+    AuthMethod, Calling, Cause, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Login, Ncp, NcpConfig, OpenLink,
+    Output, Secret, Transition, Verdict,
+};
+
+use crate::fixture::{LOCAL, PEER, PEER_ID, encode, ipv6cp_config, seconds};
+
+const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
+
+/// One link, with the state that its application keeps.
+struct End {
+    link: Link,
+    row: Option<OpenLink>,
+    finished: Option<Cause>,
+    refused: Option<Vec<u8>>,
+    /// The reply to the link's authentication request.
+    grant: Verdict,
+    /// If set, the peer's credential must match this password.
+    password: Option<&'static str>,
+    opened: usize,
+}
+
+impl End {
+    fn new(link: Link, grant: Verdict) -> Self {
+        Self {
+            link,
+            row: None,
+            finished: None,
+            refused: None,
+            grant,
+            password: None,
+            opened: 0,
+        }
+    }
+
+    /// Handles the link's outputs, and returns the frames to send.
+    fn serve(&mut self, now: Duration) -> Vec<Vec<u8>> {
+        let mut frames = Vec::new();
+        while let Some(output) = self.link.poll_output() {
+            match output {
+                Output::Frame(frame) => frames.push(frame),
+                Output::Authenticate { serial, request } => {
+                    let accepted = self
+                        .password
+                        .map(|password| request.verify(&Secret::new(password)));
+                    let verdict = match (accepted, &self.grant) {
+                        (None, grant) => grant.clone(),
+                        (
+                            Some(Some(accepted)),
+                            Verdict::Accept {
+                                ipcp,
+                                ipv6cp,
+                                message,
+                                ..
+                            },
+                        ) => Verdict::Accept {
+                            ipcp: *ipcp,
+                            ipv6cp: *ipv6cp,
+                            message: message.clone(),
+                            ms_chap_success: accepted.ms_chap_success,
+                        },
+                        _ => Verdict::Reject {
+                            message: b"no such line".to_vec(),
+                            ms_chap_error: None,
+                        },
+                    };
+                    self.link.verdict(now, serial, verdict);
+                }
+                Output::Commit { serial, transition } => {
+                    self.row = match transition {
+                        Transition::Open(row) => Some(*row),
+                        Transition::Leave { .. } => None,
+                    };
+                    self.link.commit_accepted(now, serial);
+                }
+                Output::Up(_) => self.opened += 1,
+                Output::Refused(text) => self.refused = Some(text),
+                Output::Finished(cause) => self.finished = Some(cause),
+                Output::Down(_) | Output::Count(_) => {}
+            }
+        }
+        frames
+    }
+}
+
+/// A client link and a server link, with optional frame loss between them.
+struct World {
+    now: Duration,
+    caller: End,
+    server: End,
+    lose: Box<dyn FnMut() -> bool>,
+}
+
+fn caller_config(password: &str, address: Option<Ipv4Addr>) -> Arc<LinkConfig> {
+    Arc::new(LinkConfig {
+        auth: Vec::new(),
+        calling: Some(Calling {
+            login: Login::new(*b"munich", Secret::new(password)).expect("short"),
+            address,
+            peer: b"site:berlin".to_vec(),
+        }),
+        ..LinkConfig::default()
+    })
+}
+
+fn granted(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
+    Verdict::Accept {
+        ipcp: Some(ipcp),
+        ipv6cp: Some(ipv6cp),
+        message: Vec::new(),
+        ms_chap_success: None,
+    }
+}
+
+/// Returns the client's network configuration, which accepts any assigned address.
+fn wishes() -> Verdict {
+    let none = Ipv4Addr::UNSPECIFIED;
+    let ipcp = IpcpConfig {
+        local: none,
+        peer: none,
+        dns: [None; 2],
+    };
+    let ipv6cp = Ipv6cpConfig {
+        local: PEER_ID,
+        peer: [9; 8],
+        fixed: false,
+    };
+    granted(ipcp, ipv6cp)
+}
+
+fn gives() -> Verdict {
+    let ipcp = IpcpConfig {
+        local: LOCAL,
+        peer: PEER,
+        dns: [None; 2],
+    };
+    granted(ipcp, ipv6cp_config())
+}
+
+impl World {
+    fn new(auth: &[AuthMethod], caller: Arc<LinkConfig>) -> Self {
+        let server = Arc::new(LinkConfig {
+            auth: auth.to_vec(),
+            ..LinkConfig::default()
+        });
+        let server = Link::start(Duration::ZERO, server, None, 1);
+        Self {
+            now: Duration::ZERO,
+            caller: End::new(Link::start(Duration::ZERO, caller, None, 2), wishes()),
+            server: End {
+                password: (!auth.is_empty()).then_some("open sesame"),
+                ..End::new(server, gives())
+            },
+            lose: Box::new(|| false),
+        }
+    }
+
+    fn settle(&mut self) {
+        loop {
+            let (up, down) = (self.caller.serve(self.now), self.server.serve(self.now));
+            if up.is_empty() && down.is_empty() {
+                return;
+            }
+            for frame in up.iter().filter(|_| !(self.lose)()) {
+                self.server.link.handle_input(self.now, frame);
+            }
+            for frame in down.iter().filter(|_| !(self.lose)()) {
+                self.caller.link.handle_input(self.now, frame);
+            }
+        }
+    }
+
+    fn run_for(&mut self, time: Duration) {
+        let end = self.now + time;
+        self.settle();
+        while let Some(next) = self
+            .caller
+            .link
+            .poll_timeout()
+            .into_iter()
+            .chain(self.server.link.poll_timeout())
+            .min()
+            && next <= end
+        {
+            self.now = self.now.max(next);
+            self.caller.link.handle_timeout(self.now);
+            self.server.link.handle_timeout(self.now);
+            self.settle();
+        }
+        self.now = end;
+    }
+
+    #[track_caller]
+    fn assert_up(&self) {
+        let row = self.caller.row.as_ref().expect("open here");
+        let there = self.server.row.as_ref().expect("open there");
+        assert_eq!((row.ncps.len(), there.ncps.len()), (2, 2), "{row:?}");
+        let ends = row.ncps.iter().find_map(|open| match open.config {
+            NcpConfig::Ipcp(config) => Some((config.local, config.peer)),
+            NcpConfig::Ipv6cp(_) => None,
+        });
+        assert_eq!(ends, Some((PEER, LOCAL)));
+        assert_eq!(row.user, b"site:berlin");
+    }
+}
+
+#[test]
+fn it_dials_in_by_every_method_and_stays() {
+    for methods in [&METHODS[..1], &METHODS[1..2], &METHODS[2..], &[]] {
+        let mut world = World::new(methods, caller_config("open sesame", None));
+        world.run_for(seconds(600));
+        world.assert_up();
+        assert_eq!(
+            world.caller.row.as_ref().and_then(|row| row.auth),
+            methods.first().copied()
+        );
+        assert_eq!((world.caller.opened, world.server.opened), (2, 2), "once each");
+    }
+}
+
+#[test]
+fn a_lossy_line_is_survived() {
+    for seed in 1..60_u64 {
+        let mut world = World::new(&METHODS[1..2], caller_config("open sesame", None));
+        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        world.lose = Box::new(move || {
+            state ^= state << 13;
+            state ^= state >> 7;
+            state ^= state << 17;
+            state % 5 == 0
+        });
+        world.run_for(seconds(40));
+        world.lose = Box::new(|| false);
+        world.run_for(seconds(60));
+        if world.caller.finished.is_none() && world.server.finished.is_none() {
+            world.assert_up();
+        }
+    }
+}
+
+#[test]
+fn s_211_who_is_refused_hears_why() {
+    for method in METHODS {
+        let mut world = World::new(&[method], caller_config("guessed", None));
+        world.run_for(seconds(30));
+        let refused = world.caller.refused.as_deref().unwrap_or_default();
+        assert!(refused.ends_with(b"no such line"), "{method:?}: {refused:?}");
+        assert!(
+            matches!(world.caller.finished, Some(Cause::AuthFailed(_))),
+            "{method:?}"
+        );
+    }
+}
+
+#[test]
+fn s_209_a_server_may_ask_again_at_any_time() {
+    let mut world = World::new(&METHODS[1..2], caller_config("open sesame", None));
+    world.run_for(seconds(30));
+    world.assert_up();
+    // Inject a CHAP challenge on the open link.
+    let challenge = [&[16][..], &[7; 16], b"lns"].concat();
+    world
+        .caller
+        .link
+        .handle_input(world.now, &encode(0xc223, 1, 77, &challenge));
+    let answers = world.caller.serve(world.now);
+    let answer = holdfast_ppp::frame::Frame::parse(&answers[0]).expect("whole");
+    assert_eq!(
+        (answer.protocol, answer.information[..2].to_vec()),
+        (0xc223, vec![2, 77])
+    );
+    world
+        .caller
+        .link
+        .handle_input(world.now, &encode(0xc223, 3, 77, b""));
+    world.run_for(seconds(300));
+    world.assert_up();
+    assert_eq!(world.caller.opened, 2);
+}
+
+#[test]
+fn s_210_another_address_is_taken_when_the_server_negotiates_anew() {
+    let mut world = World::new(&[], caller_config("", None));
+    world.run_for(seconds(30));
+    let row = world.caller.row.clone().expect("open");
+    // The client is restored after a crash, and the server assigns it a new address.
+    let config = caller_config("", None);
+    world.caller.link = Link::resume(world.now, config, &row, 5);
+    let server = Arc::new(LinkConfig {
+        auth: Vec::new(),
+        ..LinkConfig::default()
+    });
+    let other = Ipv4Addr::new(100, 64, 9, 9);
+    let grant = IpcpConfig {
+        local: LOCAL,
+        peer: other,
+        dns: [None; 2],
+    };
+    world.server = End::new(
+        Link::start(world.now, server, None, 7),
+        granted(grant, ipv6cp_config()),
+    );
+    world.run_for(seconds(30));
+    let row = world.caller.row.expect("open again");
+    let has = |open: &holdfast_ppp::OpenNcp| matches!(open.config, NcpConfig::Ipcp(config) if config.local == other);
+    assert!(row.ncps.iter().any(has), "{row:?}");
+}
+
+#[test]
+fn an_address_that_must_be_is_asked_for_and_no_other_taken() {
+    let mut world = World::new(&[], caller_config("", Some(PEER)));
+    world.run_for(seconds(30));
+    world.assert_up();
+    let mut world = World::new(&[], caller_config("", Some(LOCAL)));
+    world.run_for(seconds(30));
+    let row = world.caller.row.expect("IPv6 is there");
+    assert!(row.ncps.iter().all(|open| open.ncp() == Ncp::Ipv6cp));
+}

@@ -1,0 +1,608 @@
+//! The test fixture of the chaos scenarios: a lab with established sessions, and methods that inject a fault
+//! and measure its effect.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddrV4;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use holdfast_host::command::own_program;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::error::{Error, Result};
+use super::node::{TunnelInfo, View};
+use super::real_client::RealClient;
+use super::scenario_result::{RealClientSaw, Times, Verdict};
+use super::site_tunnels::FarEnd;
+use super::standing_checks::Checks;
+use super::topology::{Bed, CORE, FIRST_LAC};
+use crate::image::Image;
+use crate::load_generator::{Command, HangUp, Moment, Plan, Report, Session, Simulator, SinceMark};
+use crate::node_config::USER;
+
+/// How long the sessions may take to come up.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of the final liveness check. Longer than a LAC's full retransmission cycle.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
+/// How long the calls placed after a fault may take. Longer than any client or LAC timeout.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(70);
+/// Duration of the baseline measurement before a fault.
+const QUIET: Duration = Duration::from_secs(1);
+/// Minimum observation time after a fault.
+const WATCH: Duration = Duration::from_secs(3);
+/// How long the cluster may take to settle after a fault.
+const AGREE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(20);
+/// Subscribers in addition to the permanent ones. They dial only during faults.
+pub const EXTRA: u32 = 200;
+/// Sessions that ping every millisecond; the others do every second.
+const FAST_SESSIONS: u32 = 20;
+const FAST_INTERVAL_US: u64 = 1_000;
+/// The fast ping interval when the standing checks capture every ping.
+const METERED_INTERVAL_US: u64 = 10_000;
+const SLOW_INTERVAL_MS: u64 = 1_000;
+/// Maximum total rate of slow pings per second, which four cores can handle. With more sessions, the interval
+/// grows.
+const MAX_SLOW_RATE: u64 = 5_000;
+/// Lowest expected setup rate in sessions per second. It scales the dial timeout.
+const MIN_SETUP_RATE: u32 = 250;
+/// Default of `--rounds`.
+pub const ROUNDS: u32 = 6;
+/// The default duration of the soak.
+pub const SOAK_SECONDS: u64 = 3600;
+/// Interval between new HELLOs. `HELLO_REPEAT_MS` is their retransmission interval.
+const HELLO_INTERVAL_MS: u64 = 10;
+const HELLO_REPEAT_MS: u64 = 50;
+
+/// Load and options of a chaos run.
+#[derive(Clone, Copy, Debug)]
+pub struct Setting {
+    pub sessions: u32,
+    pub tunnels: u32,
+    pub seed: u64,
+    /// Makes a power failure destroy the disks too. The scenario must then fail, which proves that it detects
+    /// losses.
+    pub sabotage: bool,
+    /// Whether the simulated LACs require sequenced data messages.
+    pub sequencing: bool,
+}
+
+impl Setting {
+    /// Limits the sessions so that each can be checked individually, with enough tunnels that every node owns
+    /// some.
+    pub fn small(self) -> Self {
+        Self {
+            sessions: self.sessions.min(60),
+            tunnels: self.tunnels.min(12),
+            ..self
+        }
+    }
+
+    /// Returns the ping interval of all sessions except the fast ones.
+    pub fn slow_interval(&self) -> Duration {
+        let least = u64::from(self.sessions) * 1_000 / MAX_SLOW_RATE;
+        Duration::from_millis(least.max(SLOW_INTERVAL_MS))
+    }
+}
+
+/// A lab with its subscribers, on which scenarios run in sequence.
+#[derive(Debug)]
+pub struct Stage {
+    /// Must be dropped before the lab, because it runs in one of the lab's namespaces.
+    pub simulator: Simulator,
+    /// Must also be dropped before the lab.
+    real: Option<RealClient>,
+    /// Present during a scenario with RADIUS.
+    pub checks: Option<Checks>,
+    image: Option<Image>,
+    pub bed: Bed,
+    pub rng: StdRng,
+    pub setting: Setting,
+    /// Number of failures in a randomized scenario.
+    pub rounds: u32,
+    /// For how long the soak causes faults.
+    pub duration: Duration,
+    /// The simulator's counters at the start of the current scenario.
+    before: Report,
+    /// Offset up to which each node's log has been checked.
+    printed: BTreeMap<u8, usize>,
+    times: Times,
+    notes: Vec<String>,
+    broken: Vec<String>,
+    begun: Instant,
+}
+
+impl Stage {
+    /// Establishes the sessions.
+    pub fn open(bed: Bed, setting: Setting, image: Option<Image>) -> Result<Self> {
+        let plan = Plan {
+            tunnels: setting.tunnels,
+            sessions: setting.sessions + EXTRA.max(setting.tunnels),
+            sequencing: setting.sequencing,
+            outgoing: !setting.sequencing,
+            seed: setting.seed,
+            ..bed.plan()
+        };
+        let simulator = Simulator::spawn_by(bed.lac.command(own_program()), &bed.with_version(plan))?;
+        let mut stage = Self {
+            simulator,
+            real: None,
+            checks: None,
+            image,
+            bed,
+            rng: StdRng::seed_from_u64(setting.seed),
+            setting,
+            rounds: ROUNDS,
+            duration: Duration::from_secs(SOAK_SECONDS),
+            before: Report::default(),
+            printed: BTreeMap::new(),
+            times: Times::default(),
+            notes: Vec::new(),
+            broken: Vec::new(),
+            begun: Instant::now(),
+        };
+        stage.establish()?;
+        Ok(stage)
+    }
+
+    /// Dials the permanent subscribers that are not online.
+    fn establish(&mut self) -> Result<()> {
+        let all = u64::from(self.setting.sessions);
+        let open = self.simulator.report()?.sessions_open;
+        let missing = u32::try_from(all.saturating_sub(open)).unwrap_or(0);
+        if missing > 0 {
+            self.simulator.dial(missing, Some(100))?;
+        }
+        let patience = DIAL_TIMEOUT + Duration::from_secs((missing / MIN_SETUP_RATE).into());
+        self.simulator.wait_until("all sessions up", patience, |report| {
+            report.sessions_open == all && report.sessions_pending == 0
+        })?;
+        Ok(())
+    }
+
+    /// Prepares a scenario: connects all subscribers, starts pings and HELLOs, and resets the measurements.
+    pub fn begin(&mut self) -> Result<()> {
+        self.begun = Instant::now();
+        self.establish()?;
+        self.connect_real_client()?;
+        let has_radius = self.bed.radius().is_ok();
+        self.checks = has_radius.then(|| Checks::begin(&self.bed)).transpose()?;
+        self.simulator.ask(&Command::Ping {
+            interval_ms: self.setting.slow_interval().as_millis() as u64,
+            host: Some(CORE),
+            fast_sessions: FAST_SESSIONS,
+            fast_interval_us: if has_radius {
+                METERED_INTERVAL_US
+            } else {
+                FAST_INTERVAL_US
+            },
+        })?;
+        self.simulator.ask(&Command::Probe {
+            interval_ms: HELLO_INTERVAL_MS,
+            repeat_ms: HELLO_REPEAT_MS,
+        })?;
+        self.before = self.simulator.report()?;
+        self.read_logs();
+        self.times = Times::default();
+        self.notes.clear();
+        self.broken.clear();
+        let far_end = self.bed.far_end.as_mut();
+        let lost = far_end.map_or(Ok(0), FarEnd::begin)?;
+        if lost > 0 {
+            self.breach(format!(
+                "{lost} lines of the cluster's own were lost since the scenario before"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Connects the real client, unless it is already connected or disabled.
+    fn connect_real_client(&mut self) -> Result<()> {
+        if let (None, Some(image)) = (&self.real, &self.image) {
+            self.real = Some(RealClient::connect(
+                image,
+                &self.bed.lac,
+                self.bed.folder(),
+                USER,
+                self.bed.client_options(),
+            )?);
+        }
+        Ok(())
+    }
+
+    /// Replaces the real client with one that dials as `user`, with extra pppd options.
+    pub fn redial_as(&mut self, user: &str, options: &[&str]) -> Result<&RealClient> {
+        self.real = None;
+        let image = self.image.as_ref();
+        let image = image.ok_or_else(|| Error::Unmet("this needs the real client".into()))?;
+        let options = [options, self.bed.client_options()].concat();
+        let client = RealClient::connect(image, &self.bed.lac, self.bed.folder(), user, &options)?;
+        Ok(self.real.insert(client))
+    }
+
+    pub fn real_client(&self) -> Result<&RealClient> {
+        let gone = || Error::Unmet("there is no real client".into());
+        self.real.as_ref().ok_or_else(gone)
+    }
+
+    /// Stops the real client. The next scenario connects a new one.
+    pub fn dismiss_real_client(&mut self) {
+        self.real = None;
+    }
+
+    /// Checks the real client, and stops it if it was disturbed.
+    fn ask_real_client(&mut self) -> Option<RealClientSaw> {
+        let disturbance = self.real.as_ref()?.expect_undisturbed().err();
+        let Some(disturbance) = disturbance else {
+            return Some(RealClientSaw::Nothing);
+        };
+        self.note(format!("the real client: {disturbance}"));
+        self.real = None;
+        Some(RealClientSaw::Something)
+    }
+
+    /// Runs `action`, places one call per tunnel right after it, and measures the effect on subscribers.
+    pub fn event(&mut self, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+        self.quiet()?;
+        self.simulator.ask(&Command::Mark)?;
+        action(&mut self.bed)?;
+        self.simulator.dial(self.setting.tunnels, None)?;
+        self.observe(WATCH, SETTLE_TIMEOUT)?;
+        self.conclude()
+    }
+
+    /// Like [`Self::event`] for a persistent fault. Observes for exactly `time`, and leaves pending calls to
+    /// the next event.
+    pub fn event_for(&mut self, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+        self.quiet()?;
+        self.simulator.ask(&Command::Mark)?;
+        action(&mut self.bed)?;
+        self.simulator.dial(self.setting.tunnels, None)?;
+        self.observe(time, time).map(drop)
+    }
+
+    /// Like [`Self::event`], while `rate` calls per second arrive for a few seconds.
+    pub fn event_under_load(&mut self, rate: f64, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+        self.quiet()?;
+        self.simulator.dial_paced(EXTRA, rate)?;
+        std::thread::sleep(QUIET);
+        self.simulator.ask(&Command::Mark)?;
+        action(&mut self.bed)?;
+        self.observe(WATCH, SETTLE_TIMEOUT)?;
+        self.conclude()
+    }
+
+    /// Like [`Self::event`], but the simulator kills `node`, `delay` after the `count`th occurrence of
+    /// `moment` on the node's tunnels. `provoke` starts the traffic that leads to it.
+    pub fn event_at(
+        &mut self,
+        (moment, count, delay): (Moment, u64, Duration),
+        node: u8,
+        provoke: impl FnOnce(&mut Simulator) -> Result<()>,
+    ) -> Result<()> {
+        self.quiet()?;
+        let pid = self.bed.node(node)?.pid();
+        let tunnels = self.bed.node(node)?.tunnels()?;
+        let tunnels = tunnels.iter().filter_map(lac_and_id).collect();
+        self.simulator.ask(&Command::Disarm)?;
+        self.simulator.ask(&Command::Watch {
+            tunnels: Some(tunnels),
+        })?;
+        self.simulator.arm(moment, count, delay, pid)?;
+        provoke(&mut self.simulator)?;
+        if !self.bed.node(node)?.wait_gone(Duration::from_secs(10)) {
+            self.simulator.ask(&Command::Disarm)?;
+            self.simulator.ask(&Command::Mark)?;
+            self.bed.node(node)?.kill()?;
+            self.note(format!(
+                "{moment:?} number {count} did not come: killed without it"
+            ));
+        }
+        self.simulator.ask(&Command::Watch { tunnels: None })?;
+        if !self.is_cluster() {
+            // A standalone node has no failover, so restart it.
+            self.bed.node(node)?.start()?;
+        }
+        self.observe(WATCH, SETTLE_TIMEOUT)?;
+        self.conclude()
+    }
+
+    /// Measures the data gaps without a fault, as a baseline.
+    pub fn quiet(&mut self) -> Result<()> {
+        self.simulator.ask(&Command::Mark)?;
+        std::thread::sleep(QUIET);
+        if let Some(quiet) = self.simulator.report()?.since_mark {
+            self.times.quiet.extend(quiet.fast_gaps_ms);
+        }
+        Ok(())
+    }
+
+    /// Waits between `least` and `most` until all tunnels have answered and no call is pending, then records
+    /// the measurements.
+    pub fn observe(&mut self, least: Duration, most: Duration) -> Result<SinceMark> {
+        let begun = Instant::now();
+        let report = loop {
+            let report = self.simulator.report()?;
+            let answered = report
+                .since_mark
+                .as_ref()
+                .is_some_and(|since| since.control_gaps_ms.iter().all(Option::is_some));
+            let settled = answered && report.sessions_pending == 0;
+            if begun.elapsed() >= most || settled && begun.elapsed() >= least {
+                break report;
+            }
+            std::thread::sleep(POLL);
+        };
+        let since = report.since_mark.unwrap_or_default();
+        self.times.add(&since);
+        Ok(since)
+    }
+
+    /// Waits until the event's calls have come up or failed, then hangs them up.
+    pub fn conclude(&mut self) -> Result<()> {
+        // `observe` may have returned between two paced calls, so a call can still be pending.
+        self.simulator.dial(0, None)?;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        let mut pending = self.simulator.report()?.sessions_pending;
+        while pending > 0 && Instant::now() < deadline {
+            std::thread::sleep(POLL);
+            pending = self.simulator.report()?.sessions_pending;
+        }
+        if pending > 0 {
+            self.breach(format!(
+                "{pending} calls neither came up nor failed within {} s",
+                SETTLE_TIMEOUT.as_secs()
+            ));
+        }
+        self.dismiss()
+    }
+
+    /// Stops dialling and hangs up the event's calls. Calls that ride-through has discarded need this,
+    /// because the simulated LACs have no call timeout.
+    pub fn dismiss(&mut self) -> Result<()> {
+        self.simulator.dial(0, None)?;
+        self.simulator.ask(&Command::HangUp {
+            from: self.setting.sessions,
+            sessions: None,
+            by: HangUp::Disconnect,
+        })?;
+        Ok(())
+    }
+
+    /// Adds a remark to the scenario's result.
+    pub fn note(&mut self, what: String) {
+        self.notes.push(what);
+    }
+
+    /// Records a violation, which fails the scenario.
+    pub fn breach(&mut self, what: String) {
+        self.broken.push(what);
+    }
+
+    /// Every call placed so far must have come up.
+    pub fn expect_no_failures(&mut self) -> Result<()> {
+        let failures = difference(&self.simulator.report()?.failures, &self.before.failures);
+        for (reason, count) in failures {
+            self.breach(format!("{count} calls failed: {reason}"));
+        }
+        Ok(())
+    }
+
+    /// Sleeps for a random time of up to `longest`.
+    pub fn sleep(&mut self, longest: Duration) {
+        std::thread::sleep(longest.mul_f64(self.rng.random()));
+    }
+
+    /// Whether the lab has more than one node.
+    pub fn is_cluster(&self) -> bool {
+        self.bed.nodes.len() > 1
+    }
+
+    /// The node that owns most groups.
+    pub fn owner(&self) -> Result<u8> {
+        if !self.is_cluster() {
+            return Ok(1);
+        }
+        let view = self.bed.view()?;
+        let most = view.nodes.iter().max_by_key(|member| member.groups);
+        most.map(|member| member.id)
+            .ok_or_else(|| Error::Unmet("cluster status names no node".into()))
+    }
+
+    /// The Raft leader.
+    pub fn leader(&self) -> Result<u8> {
+        if !self.is_cluster() {
+            return Ok(1);
+        }
+        match self.bed.view()?.leader {
+            0 => Err(Error::Unmet("there is no leader".into())),
+            leader => Ok(leader),
+        }
+    }
+
+    /// Returns the follower that owns the fewest groups.
+    pub fn bystander(&self) -> Result<u8> {
+        if !self.is_cluster() {
+            return Ok(1);
+        }
+        let view = self.bed.view()?;
+        let others = view.nodes.iter().filter(|member| member.id != view.leader);
+        others
+            .min_by_key(|member| member.groups)
+            .map(|member| member.id)
+            .ok_or_else(|| Error::Unmet("all lead".into()))
+    }
+
+    /// Clears all faults, starts stopped nodes, and waits until the routes are back and every node has caught
+    /// up.
+    pub fn restore(&mut self) -> Result<()> {
+        self.bed.heal()?;
+        for node in self.bed.nodes.values_mut() {
+            if node.pid().is_none() {
+                node.spawn()?;
+            }
+        }
+        for node in self.bed.nodes.values_mut() {
+            node.wait_ready()?;
+        }
+        self.bed.wait_routes()?;
+        self.agree()
+    }
+
+    /// Waits until the cluster is settled; see [`View::is_settled`].
+    pub fn agree(&self) -> Result<()> {
+        if !self.is_cluster() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + AGREE_TIMEOUT;
+        loop {
+            let view = self.bed.view();
+            let whole = |view: &View| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
+            if view.as_ref().is_ok_and(whole) {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(Error::Unmet(format!(
+                    "the cluster does not agree within {} s: {view:?}",
+                    AGREE_TIMEOUT.as_secs()
+                )));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Checks all sessions, tunnels and logs, and returns the scenario's result.
+    pub fn finish(&mut self, scenario: &str, outcome: Result<()>) -> Result<Verdict> {
+        if let Err(error) = outcome {
+            self.breach(error.to_string());
+        }
+        for panic in self.read_logs() {
+            self.breach(panic);
+        }
+        self.simulator.ask(&Command::Disarm)?;
+        self.dismiss()?;
+        self.simulator.ask(&Command::Probe {
+            interval_ms: 0,
+            repeat_ms: 0,
+        })?;
+        let checked = self.simulator.check(CHECK_TIMEOUT)?;
+        let real_client = self.ask_real_client();
+        let far_end = self.bed.far_end.as_ref();
+        let lines = far_end.map_or(Ok((0, 0)), FarEnd::disturbed)?;
+        let report = self.simulator.report()?;
+        let sessions = self.simulator.sessions()?;
+        self.finish_checks();
+        let before = &self.before;
+        let mut stuck_since = report.clone();
+        stuck_since.control_channels_stuck -= before.control_channels_stuck;
+        let mut verdict = Verdict {
+            scenario: scenario.into(),
+            seed: self.setting.seed,
+            nodes: self.bed.nodes.len(),
+            sessions: report
+                .since_mark
+                .as_ref()
+                .map_or(0, |since| since.sessions_before),
+            sessions_lost: report.marked_lost - before.marked_lost,
+            sessions_renegotiated: report.marked_renegotiated - before.marked_renegotiated,
+            control_channels_stuck: checked.control_channels_stuck(&stuck_since),
+            addresses_duplicated: report.addresses_duplicated - before.addresses_duplicated,
+            data_numbers_wrong: report.data_numbers_wrong() - before.data_numbers_wrong(),
+            sessions_silent: checked.sessions_silent(),
+            lines_lost: lines.0,
+            lines_renegotiated: lines.1,
+            real_client,
+            calls_failed: report.sessions_failed - before.sessions_failed,
+            losses: difference(&report.losses, &before.losses),
+            failures: difference(&report.failures, &before.failures),
+            notes: std::mem::take(&mut self.notes),
+            broken: std::mem::take(&mut self.broken),
+            seconds: self.begun.elapsed().as_secs_f64(),
+            ..Verdict::default()
+        };
+        verdict.set_times(&self.times);
+        if !verdict.passed() {
+            self.bed.write_down_radius()?;
+            verdict.evidence = Some(self.keep_evidence(scenario, &sessions)?);
+        }
+        Ok(verdict)
+    }
+
+    /// Completes the standing checks, if any. This ends all sessions of the simulated LACs.
+    fn finish_checks(&mut self) {
+        let Some(mut checks) = self.checks.take() else {
+            return;
+        };
+        match checks.finish(&self.bed, &mut self.simulator) {
+            Ok(violations) => self.broken.extend(violations),
+            Err(error) => self.breach(format!("the standing checks could not finish: {error}")),
+        }
+        self.note(checks.summary());
+        let panics = self.read_logs();
+        self.broken.extend(panics);
+    }
+
+    /// Returns the panics that the nodes have logged since the last call.
+    pub fn read_logs(&mut self) -> Vec<String> {
+        let mut panics = Vec::new();
+        for (id, node) in &self.bed.nodes {
+            let (text, end) = node.printed_since(self.printed.get(id).copied().unwrap_or(0));
+            self.printed.insert(*id, end);
+            let lines = text.lines().filter(|line| line.contains("panicked at"));
+            panics.extend(lines.map(|line| format!("node {id}: {line}")));
+        }
+        panics
+    }
+
+    /// Saves logs, configurations and the simulator's events and sessions to a persistent directory.
+    fn keep_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
+        let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
+        let to = std::env::temp_dir().join(name);
+        copy_folder(self.bed.folder(), &to)?;
+        let events: Vec<_> = self
+            .simulator
+            .take_events()
+            .iter()
+            .map(|event| format!("{event:?}\n"))
+            .collect();
+        fs::write(to.join("events"), events.concat())?;
+        let lines: Vec<_> = sessions.iter().map(|session| format!("{session:?}\n")).collect();
+        fs::write(to.join("sessions"), lines.concat())?;
+        Ok(to)
+    }
+}
+
+/// Returns the index of a tunnel's LAC and that LAC's tunnel ID.
+fn lac_and_id(tunnel: &TunnelInfo) -> Option<(u16, u16)> {
+    let peer: SocketAddrV4 = tunnel.peer.parse().ok()?;
+    let number = u32::from(*peer.ip()).checked_sub(u32::from(FIRST_LAC))?;
+    // In L2TPv3, the simulator's tunnel ID is the upper 16 bits.
+    let id = u16::try_from(tunnel.peer_tunnel_id).unwrap_or((tunnel.peer_tunnel_id >> 16) as u16);
+    Some((u16::try_from(number).ok()?, id))
+}
+
+fn difference(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
+    let since = now
+        .iter()
+        .map(|(reason, count)| (reason.clone(), count - before.get(reason).unwrap_or(&0)));
+    since.filter(|(_, count)| *count > 0).collect()
+}
+
+/// Copies the regular files of a directory recursively.
+fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        let target = to.join(entry.file_name());
+        if kind.is_dir() {
+            copy_folder(&entry.path(), &target)?;
+        } else if kind.is_file() {
+            // Temporary files may disappear during the copy.
+            let _ = fs::copy(entry.path(), target);
+        }
+    }
+    Ok(())
+}

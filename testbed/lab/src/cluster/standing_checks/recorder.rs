@@ -1,0 +1,165 @@
+//! The thread that captures the nodes' traffic on the routers and samples the lab's faults. It never queries
+//! a daemon.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use super::meter::Meter;
+use super::timeline::{Process, State, Timeline};
+use crate::cluster::error::Result;
+use crate::cluster::mesh::Mesh;
+use crate::cluster::radius_relay::Relay;
+use crate::ethernet::Port;
+use crate::namespace::Namespace;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// Holds many seconds of traffic, so that a busy machine loses no packet of the capture.
+const CAPTURE_BYTES: usize = 64 << 20;
+const ETHER_TYPE_AT: usize = 12;
+const IPV4: [u8; 2] = [0x08, 0x00];
+
+/// The state of the nodes and the RADIUS server, which the lab updates and the recorder samples.
+#[derive(Clone, Debug, Default)]
+pub struct Faults(Arc<Mutex<Registry>>);
+
+#[derive(Debug, Default)]
+struct Registry {
+    /// For each member, the parent process's PID (`None` after a clean stop) and the fault directory.
+    members: BTreeMap<u8, (Option<u32>, PathBuf)>,
+    is_radius_down: bool,
+    pinned: Option<u8>,
+}
+
+impl Faults {
+    /// Records a RADIUS outage for all nodes. Not needed for outages caused by the relay's `hold`.
+    pub fn set_radius_down(&self, is_down: bool) {
+        lock(&self.0).is_radius_down = is_down;
+    }
+
+    pub fn set_pinned(&self, node: Option<u8>) {
+        lock(&self.0).pinned = node;
+    }
+
+    pub fn set_process(&self, node: u8, pid: Option<u32>, ailments: PathBuf) {
+        lock(&self.0).members.insert(node, (pid, ailments));
+    }
+
+    pub fn remove(&self, node: u8) {
+        lock(&self.0).members.remove(&node);
+    }
+
+    fn sample(&self, cuts: BTreeSet<(u8, u8)>, is_radius_held: bool) -> State {
+        let registry = lock(&self.0);
+        let mut state = State {
+            cuts,
+            pinned: registry.pinned,
+            is_radius_down: registry.is_radius_down || is_radius_held,
+            ..State::default()
+        };
+        for (node, (pid, ailments)) in &registry.members {
+            let process = pid.map_or(Process::Stopped, |pid| child_of(pid).unwrap_or(Process::Crashed));
+            state.members.insert(*node, process);
+            state.sick.extend(ailments.exists().then_some(node));
+        }
+        state
+    }
+}
+
+/// Returns the state of the daemon, which is the child of the supervising process `parent`.
+fn child_of(parent: u32) -> Option<Process> {
+    let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
+    let pid = children.split_whitespace().next()?.parse().ok()?;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    match stat.rsplit_once(") ")?.1.chars().next()? {
+        'Z' | 'X' => None,
+        'T' => Some(Process::Frozen),
+        _ => Some(Process::Running(pid)),
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Recording {
+    pub meter: Meter,
+    pub timeline: Timeline,
+    ports: Vec<(u8, Port)>,
+}
+
+impl Recording {
+    fn read_ports(&mut self, now: Duration) {
+        for (node, port) in &self.ports {
+            while let Some(frame) = port.receive() {
+                if let Some(packet) = frame
+                    .get(ETHER_TYPE_AT..)
+                    .and_then(|rest| rest.strip_prefix(&IPV4))
+                {
+                    self.meter.count(now, *node, packet);
+                }
+            }
+        }
+    }
+}
+
+/// Records until it is dropped.
+#[derive(Debug)]
+pub struct Recorder {
+    /// All recorded times count from here.
+    pub origin: Instant,
+    recording: Arc<Mutex<Recording>>,
+    thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
+}
+
+impl Recorder {
+    pub fn start(faults: Faults, mesh: &Mesh, relay: &Relay) -> Result<Self> {
+        let (origin, recording) = (Instant::now(), Arc::<Mutex<Recording>>::default());
+        let (cuts, is_held) = (mesh.watch_cuts(), relay.watch_logins_held());
+        let (shared, (stop, stopped)) = (recording.clone(), mpsc::channel());
+        let thread = std::thread::Builder::new()
+            .name("recorder".into())
+            .spawn(move || {
+                while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    let (mut recording, now) = (lock(&shared), origin.elapsed());
+                    recording.timeline.record(now, faults.sample(cuts(), is_held()));
+                    recording.read_ports(now);
+                }
+            })?;
+        Ok(Self {
+            origin,
+            recording,
+            thread: Some((stop, thread)),
+        })
+    }
+
+    /// Captures on a router's link to a node.
+    pub fn capture(&self, router: &Namespace, node: u8) -> Result<()> {
+        let port = Port::open(router, &format!("n{node}"), None)?;
+        port.reserve(CAPTURE_BYTES)?;
+        lock(&self.recording).ports.push((node, port));
+        Ok(())
+    }
+
+    /// Returns the up-to-date recording. Recording pauses while the guard is held.
+    pub fn recording(&self) -> MutexGuard<'_, Recording> {
+        let mut recording = lock(&self.recording);
+        recording.read_ports(self.origin.elapsed());
+        recording
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.thread.take() {
+            drop(stop);
+            // A panic has been reported already.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics with the lock held")
+}

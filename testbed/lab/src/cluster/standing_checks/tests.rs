@@ -1,0 +1,193 @@
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use holdfast::call::echo_request;
+use holdfast_management::api::{Measurement, PoolStatus, SessionInfo, TunnelInfo};
+
+use super::billing;
+use super::meter::{Flow, Forwarded, Meter, Traffic};
+use super::service_checks::{self, Holdings};
+use super::timeline::{Process, State, Timeline};
+use crate::cluster::CORE;
+use crate::freeradius::Record;
+use crate::load_generator::Label;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+type Fault = fn(&mut State);
+
+const NONE: Fault = |_| {};
+const CRASH: Fault = |state| _ = state.members.insert(1, Process::Crashed);
+const CUT: Fault = |state| state.cuts.extend([(1, 2), (1, 3)]);
+const OTHERS_CRASH: Fault = |state| state.members.extend([2, 3].map(|node| (node, Process::Crashed)));
+
+/// Three nodes, with a fault from second 40 on.
+fn timeline(fault: Fault, until: u32) -> Timeline {
+    let mut timeline = Timeline::default();
+    for (second, change) in [(0, NONE), (40, fault), (until, NONE)] {
+        let mut state = State::default();
+        state
+            .members
+            .extend([1, 2, 3].map(|node| (node, Process::Running(7))));
+        change(&mut state);
+        timeline.record(second * SECOND, state);
+    }
+    timeline
+}
+
+fn record(status: &str, bytes: u64) -> Record {
+    let bytes = bytes.to_string();
+    let pairs = [
+        ("User-Name", "ada"),
+        ("Acct-Session-Id", "1"),
+        ("Acct-Status-Type", status),
+        ("Acct-Input-Octets", &bytes),
+    ];
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into()
+}
+
+/// Returns the lowest and highest acceptable bill for one byte per second through node 1, for 100 seconds.
+fn accepted(timeline: &Timeline) -> (u64, u64) {
+    let forwarded = (0..100)
+        .map(|second| Forwarded {
+            at: second * SECOND,
+            node: 1,
+            bytes: 1,
+        })
+        .collect();
+    let traffic = Traffic {
+        up: Flow {
+            offered: 100,
+            forwarded,
+        },
+        ..Traffic::default()
+    };
+    let is_right = |bytes: &u64| {
+        billing::balances(&record("Stop", *bytes), &traffic, timeline)[0]
+            .violation()
+            .is_none()
+    };
+    (
+        (0..200).find(is_right).unwrap(),
+        (0..200).rfind(is_right).unwrap(),
+    )
+}
+
+#[test]
+fn a_bill_is_exact_unless_its_own_node_fails() {
+    let stop: Fault = |state| _ = state.members.insert(1, Process::Stopped);
+    for fault in [NONE, CUT, OTHERS_CRASH, stop] {
+        assert_eq!(accepted(&timeline(fault, 60)), (100, 100));
+    }
+    assert_eq!(accepted(&timeline(OTHERS_CRASH, 150)), (100, 100));
+}
+
+#[test]
+fn a_failure_excuses_one_interval_unless_the_node_is_still_away() {
+    assert_eq!(accepted(&timeline(CRASH, 60)), (91, 100));
+    assert_eq!(
+        accepted(&timeline(|state| _ = state.sick.insert(1), 150)),
+        (92, 100)
+    );
+    assert_eq!(accepted(&timeline(CUT, 150)), (33, 100));
+}
+
+#[test]
+fn counters_must_not_decrease_and_a_stop_needs_its_start() {
+    let found = |records: &[Record]| billing::of(records)["1"].inconsistencies();
+    let mut records = [record("Start", 0), record("Interim-Update", 9), record("Stop", 8)];
+    assert_eq!(found(&records), ["Acct-Input-Octets decreases: [9, 8]"]);
+    records[2].insert("Acct-Input-Gigawords".into(), "1".into());
+    assert!(found(&records).is_empty());
+    assert_eq!(found(&records[1..]), ["no Start"]);
+}
+
+#[test]
+fn the_meter_tells_offered_from_forwarded_pings() {
+    let (label, mut meter) = (
+        Label {
+            nas_port: 5,
+            serial: 6,
+        },
+        Meter::default(),
+    );
+    let mut ping = echo_request(Ipv4Addr::new(100, 64, 0, 2), CORE, 1, 1, 32);
+    label.write(0, &mut ping);
+    let twice_tunnelled = |ping: &[u8]| [&[0; 38], ping, &[0; 10], ping].concat();
+    meter.count(SECOND, 1, &twice_tunnelled(&ping));
+    meter.count(SECOND, 1, &ping);
+    ping[20] = 0;
+    meter.count(SECOND, 2, &twice_tunnelled(&ping));
+    let to_another_call = [&[7; 38], &ping[..]].concat();
+    meter.count(SECOND, 3, &to_another_call);
+    let Traffic { up, down } = &meter.calls[&label];
+    let forwarded = |node, bytes| {
+        vec![Forwarded {
+            at: SECOND,
+            node,
+            bytes,
+        }]
+    };
+    assert_eq!((up.offered, &up.forwarded), (120, &forwarded(1, 60)));
+    assert_eq!((down.offered, &down.forwarded), (0, &forwarded(2, 120)));
+}
+
+#[test]
+fn only_a_lost_quorum_or_server_excuses_a_slow_login() {
+    let delay =
+        |fault| service_checks::login_delay(&(35 * SECOND..100 * SECOND), &timeline(fault, 90)).as_secs();
+    assert_eq!([NONE, CRASH, CUT].map(delay), [65; 3]);
+    let (no_server, no_disks): (Fault, Fault) = (|it| it.is_radius_down = true, |it| it.sick.extend([1, 2]));
+    assert_eq!([OTHERS_CRASH, no_server, no_disks].map(delay), [10; 3]);
+}
+
+#[test]
+fn a_gap_in_a_graph_is_true_and_a_loss_is_not() {
+    let bins = [(0, 0), (100, 0), (100, 1)].map(|(probes, lost)| Measurement {
+        probes,
+        lost,
+        ..Measurement::default()
+    });
+    assert_eq!(
+        service_checks::false_loss(&bins),
+        ["1 of 100 probes count as lost in the bin from Unix time 0"]
+    );
+}
+
+#[test]
+fn only_a_lac_that_stays_may_hold_anything() {
+    let mut held = Holdings::default();
+    held.tunnels.push(TunnelInfo {
+        state: "established".into(),
+        peer: "lac".into(),
+        ..TunnelInfo::default()
+    });
+    held.sessions.push(SessionInfo {
+        address: Some("100.64.0.2".into()),
+        ..SessionInfo::default()
+    });
+    held.status.pools.push(PoolStatus {
+        in_use: 1,
+        ..PoolStatus::default()
+    });
+    assert!(service_checks::leftovers(&held, |_| false).is_empty());
+    assert_eq!(
+        service_checks::leftovers(&held, |_| true),
+        [
+            "1 sessions",
+            "1 addresses or prefixes",
+            "tunnel 0 of lac (established)"
+        ]
+    );
+    held.sessions.clear();
+    held.status.pools.clear();
+    held.tunnels[0].state = "half_open".into();
+    let outbox = r#"{"name": "accounting_outbox", "unit": "records", "current": 2, "hits": 0}"#;
+    held.status.limits.push(serde_json::from_str(outbox).unwrap());
+    assert_eq!(
+        service_checks::leftovers(&held, |_| false),
+        ["2 pending accounting records", "tunnel 0 of lac (half_open)"]
+    );
+}

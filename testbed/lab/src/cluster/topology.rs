@@ -1,0 +1,439 @@
+//! Network topology of the chaos lab: LACs, two routers, the nodes between them, a host in the core, and the
+//! cluster network.
+//!
+//! ```text
+//!   lac ---- r1 ---+--- n1 ---+--- r2 ---- core          10.1.I.0/24 r1 - nI, 10.2.I.0/24 r2 - nI, 10.30.0.0/24 r1 - r2
+//!             |    +--- n2 ---+    |                     10.10.0.0/24 lac - r1, 10.20.0.0/24 r2 - core
+//!             |    +--- n3 ---+    |                     10.10.1.1 to .10 the LACs, 10.77.0.I the cluster network
+//!             +--------------------+
+//! ```
+//!
+//! BIRD with BFD runs on the routers and on each node. Both routers use ECMP over all nodes that announce
+//! routes. Optionally, the routers run FRR or have no direct link ([`Routers`]).
+
+mod foreign_node;
+mod network;
+mod routers;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use self::foreign_node::Outside;
+use self::network::{connect, host, join, prepare_ipv6};
+use super::error::{Error, Result};
+use super::features::{ipsec, l2tpv3, mppe, radius};
+use super::mesh::{self, Mesh};
+use super::node::{Common, Node, View, lac_keys};
+use super::radius_relay::Relay;
+use super::router::{Router, Routers, Side};
+use super::site_tunnels::{self, FarEnd};
+use super::standing_checks::{Faults, Recorder};
+use super::{firewall, membership, next_lns, process_faults};
+use crate::freeradius::FreeRadius;
+use crate::load_generator::Plan;
+use crate::namespace::Namespace;
+use crate::node_config::{self, NodeUnderTest};
+
+/// The address that LACs see.
+pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+/// The subscribers' addresses.
+pub const POOL: &str = "100.64.0.0/15";
+/// The host in the core that answers the subscribers' pings.
+pub const CORE: Ipv4Addr = Ipv4Addr::new(10, 20, 0, 2);
+/// The core host's IPv6 address.
+pub const CORE6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x20, 0, 0, 0, 0, 0, 2);
+/// The first LAC's address. The other LACs have the following addresses.
+pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
+pub const LACS: u16 = 10;
+/// The highest node ID that has a certificate.
+pub const LAST_NODE: u8 = 9;
+/// Timeout for routes and group ownership to converge.
+const ROUTES_LIMIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(10);
+
+/// Configuration of a chaos lab.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The `holdfast` program.
+    pub program: PathBuf,
+    /// The binary to upgrade to, if a scenario needs one.
+    pub next_program: Option<PathBuf>,
+    pub nodes: u8,
+    /// Whether the last node is a witness.
+    pub witness: bool,
+    pub bfd_ms: u32,
+    /// Whether FreeRADIUS in the core authenticates the subscribers. Also enables IPv6.
+    pub radius: bool,
+    /// Whether all sessions are switched to a next LNS in the core.
+    pub onward: bool,
+    /// The LACs must use IPsec in routed mode.
+    pub ipsec: bool,
+    /// The subscribers must use MPPE.
+    pub mppe: bool,
+    /// The transport of the simulated LACs, if they use L2TPv3.
+    pub l2tpv3: Option<crate::caller::v3::Transport>,
+    /// Whether the nodes dial site-to-site tunnels.
+    pub lines: bool,
+    pub seed: u64,
+    /// Enables IPv6 even without `radius`.
+    pub ipv6: bool,
+    /// The nodes' `max_sessions`, if it is above the default.
+    pub sessions: u32,
+    /// Further sections of every node's configuration.
+    pub sections: String,
+}
+
+/// The running lab. Dropping it removes everything, in the order of the fields.
+#[derive(Debug)]
+pub struct Bed {
+    /// Records data for the standing checks. Present only with RADIUS.
+    recorder: Option<Recorder>,
+    pub faults: Faults,
+    pub nodes: BTreeMap<u8, Node>,
+    /// Router 1 faces the LACs, and router 2 faces the core.
+    routers: [Router; 2],
+    apart: bool,
+    pub mesh: Mesh,
+    /// The remote LNS of the nodes' site-to-site tunnels.
+    pub far_end: Option<FarEnd>,
+    /// A non-member host on the cluster network, created on first use.
+    outside: Option<Outside>,
+    pub lac: Namespace,
+    /// The RADIUS server and the relay in front of it.
+    radius: Option<(FreeRadius, Relay)>,
+    /// The next LNS for tunnel switching.
+    _next_lns: Option<NodeUnderTest>,
+    pub core: Namespace,
+    common: Common,
+    next_program: Option<PathBuf>,
+    /// The cluster sections of each node that has a certificate, listing all such nodes as members.
+    sections: BTreeMap<u8, String>,
+    folder: Folder,
+}
+
+/// A directory that is removed on drop.
+#[derive(Debug)]
+struct Folder(PathBuf);
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // The next run removes any leftovers.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+impl Bed {
+    /// Builds everything and starts the nodes.
+    pub fn build(settings: &Settings) -> Result<Self> {
+        Self::build_between(settings, Routers::default())
+    }
+
+    /// Like [`Self::build`], with a custom router setup.
+    pub fn build_between(settings: &Settings, routers: Routers) -> Result<Self> {
+        let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
+        let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
+        connect(&lac, &r1, &r2, &core)?;
+        if !routers.apart {
+            join(&r1, &r2)?;
+        }
+        let folder = std::env::temp_dir().join(lac.name());
+        fs::create_dir_all(&folder)?;
+        let ipv6 = settings.radius || settings.ipv6;
+        if ipv6 {
+            prepare_ipv6(&r2, &core)?;
+        }
+        let radius = match settings.radius {
+            true => {
+                // A node may send RADIUS requests from its LAC-side address.
+                r2.ip("route add 10.1.0.0/16 via 10.30.0.1")?;
+                let server = FreeRadius::start_with_database(&core, &radius::users(), &radius::leases())?;
+                Some((server, Relay::start(&core, CORE)?))
+            }
+            false => None,
+        };
+        let next_lns = match settings.onward {
+            true => {
+                // The next LNS replies to the anycast address, from which the nodes dial.
+                r2.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
+                Some(next_lns::start(&settings.program, &core)?)
+            }
+            false => None,
+        };
+        let far_end = match settings.lines {
+            true => Some(FarEnd::start(
+                &settings.program,
+                &lac,
+                lac_keys(settings.mppe, settings.l2tpv3.is_some()),
+            )?),
+            false => None,
+        };
+        let start = |namespace, number| {
+            let side = Side {
+                number,
+                apart: routers.apart,
+                bfd_ms: settings.bfd_ms,
+                ipv6: ipv6 && number == 2,
+            };
+            Router::start(namespace, routers.program, side, &folder)
+        };
+        let faults = Faults::default();
+        let mut bed = Self {
+            recorder: None,
+            faults: faults.clone(),
+            nodes: BTreeMap::new(),
+            routers: [start(r1, 1)?, start(r2, 2)?],
+            apart: routers.apart,
+            mesh: Mesh::start(settings.seed)?,
+            far_end,
+            outside: None,
+            lac,
+            radius,
+            _next_lns: next_lns,
+            core,
+            common: Common {
+                faults,
+                program: settings.program.clone(),
+                folder: folder.clone(),
+                bfd_ms: settings.bfd_ms,
+                ailments: process_faults::compile(&folder)?,
+                ipv6,
+                ipsec: settings.ipsec,
+                mppe: settings.mppe,
+                l2tpv3: settings.l2tpv3,
+                sessions: settings.sessions,
+                sections: [
+                    (settings.radius, radius::sections as fn() -> String),
+                    (settings.onward, next_lns::sections),
+                    (settings.ipsec, ipsec::sections),
+                    (settings.lines, site_tunnels::sections),
+                ]
+                .into_iter()
+                .filter(|(is_there, _)| *is_there)
+                .map(|(_, sections)| sections())
+                .chain([settings.sections.clone()])
+                .collect(),
+            },
+            next_program: settings.next_program.clone(),
+            sections: BTreeMap::new(),
+            folder: Folder(folder),
+        };
+        bed.start_nodes(settings)?;
+        Ok(bed)
+    }
+
+    /// Starts the initial nodes and waits until the routers use them.
+    fn start_nodes(&mut self, settings: &Settings) -> Result<()> {
+        if settings.radius {
+            self.recorder = Some(Recorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
+        }
+        let ids: Vec<u8> = (1..=settings.nodes).collect();
+        let witness = ids.last().copied().filter(|_| settings.witness);
+        if ids.len() > 1 {
+            let certified = (1..=LAST_NODE).map(|id| (id, mesh::address(id)));
+            let certified = certified.collect();
+            let Common { program, folder, .. } = &self.common;
+            self.sections =
+                membership::sections(program, &folder.join("cluster"), &certified, witness.as_slice())?;
+        }
+        for id in &ids {
+            let sections = self.sections_of(*id, &ids, false);
+            self.add_node(*id, &sections, witness == Some(*id))?;
+        }
+        for node in self.nodes.values_mut() {
+            node.spawn()?;
+        }
+        for node in self.nodes.values_mut() {
+            node.wait_ready()?;
+        }
+        self.wait_routes()?;
+        self.wait_shares()
+    }
+
+    /// Waits until the groups of a new cluster are evenly distributed, so that no rebalancing happens during
+    /// a scenario.
+    fn wait_shares(&self) -> Result<()> {
+        let deadline = Instant::now() + ROUTES_LIMIT;
+        while self.nodes.len() > 1 && !self.view()?.has_even_shares() {
+            if Instant::now() > deadline {
+                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.view()?)));
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    /// Returns a node's cluster configuration for the given members.
+    fn sections_of(&self, id: u8, members: &[u8], join: bool) -> String {
+        let all = self.sections.get(&id).map_or("", String::as_str);
+        membership::restricted(all, members, join)
+    }
+
+    /// Rewrites every node's configuration file with these members.
+    pub fn set_members(&self, members: &[u8]) -> Result<()> {
+        self.nodes
+            .iter()
+            .try_for_each(|(id, node)| node.configure(&self.sections_of(*id, members, false)))
+    }
+
+    /// Starts a node that is not yet a member. It waits to be added.
+    pub fn start_newcomer(&mut self, id: u8, members: &[u8]) -> Result<()> {
+        let sections = self.sections_of(id, members, true);
+        self.add_node(id, &sections, false)?;
+        self.node(id)?.spawn()
+    }
+
+    /// Returns the simulator plan for the lab: ten LACs, each with its own address.
+    pub fn plan(&self) -> Plan {
+        let (user, password) = match self.radius {
+            Some(_) => (radius::USER, radius::PASSWORD),
+            None => (node_config::USER, node_config::USER),
+        };
+        Plan {
+            target: (ANYCAST, 1701).into(),
+            lacs: LACS,
+            source: FIRST_LAC.into(),
+            many_sources: true,
+            source_port: 1701,
+            user: user.into(),
+            password: password.into(),
+            ..Plan::default()
+        }
+    }
+
+    /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
+    pub fn with_version(&self, plan: Plan) -> Plan {
+        match self.common.l2tpv3 {
+            Some(transport) => l2tpv3::plan(plan, transport),
+            None => plan,
+        }
+    }
+
+    /// Returns the FreeRADIUS server.
+    pub fn radius(&self) -> Result<&FreeRadius> {
+        let none = || Error::Unmet("there is no FreeRADIUS here".into());
+        self.radius.as_ref().map(|(server, _)| server).ok_or_else(none)
+    }
+
+    /// Returns the relay between the nodes and FreeRADIUS.
+    pub fn relay(&self) -> Result<&Relay> {
+        let none = || Error::Unmet("there is no FreeRADIUS here".into());
+        self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
+    }
+
+    pub fn recorder(&self) -> Result<&Recorder> {
+        let none = || Error::Unmet("the standing checks need RADIUS".into());
+        self.recorder.as_ref().ok_or_else(none)
+    }
+
+    /// Writes the logs of FreeRADIUS and the relay next to the nodes' logs, for debugging.
+    pub fn write_down_radius(&self) -> Result<()> {
+        if let Some((server, relay)) = &self.radius {
+            fs::write(self.folder().join("radius-requests"), server.requests())?;
+            fs::write(self.folder().join("radius-records"), server.records())?;
+            fs::write(self.folder().join("radius-relay"), relay.history())?;
+        }
+        Ok(())
+    }
+
+    pub fn node(&mut self, id: u8) -> Result<&mut Node> {
+        self.nodes
+            .get_mut(&id)
+            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
+    }
+
+    /// Returns the nodes' initial binary and the one to upgrade to.
+    pub fn programs(&self) -> Result<[PathBuf; 2]> {
+        let next = self.next_program.clone();
+        let next = next.ok_or_else(|| Error::Unmet("there is no program of a later release".into()))?;
+        Ok([self.common.program.clone(), next])
+    }
+
+    /// Returns the nodes' initial binary.
+    pub fn program(&self) -> &Path {
+        &self.common.program
+    }
+
+    /// Returns the directory with the logs and data.
+    pub fn folder(&self) -> &Path {
+        &self.folder.0
+    }
+
+    /// Returns the options that pppd needs in this lab.
+    pub fn client_options(&self) -> &'static [&'static str] {
+        if self.common.mppe { mppe::OPTIONS } else { &[] }
+    }
+
+    /// Returns the current end offset of each node's log.
+    pub fn log_ends(&self) -> Vec<usize> {
+        self.nodes.values().map(|node| node.printed_since(0).1).collect()
+    }
+
+    /// Returns a message for each node that has withdrawn its routes since [`Self::log_ends`]. A killed
+    /// process logs no withdrawal.
+    pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
+        let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
+            let (printed, _) = node.printed_since(*end);
+            printed.contains("has been silent") || printed.contains("withdrawn")
+        });
+        withdrew
+            .map(|(node, _)| format!("node {} withdrew its routes", node.id))
+            .collect()
+    }
+
+    /// Sums the counters with matching names over all nodes.
+    pub fn counted(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
+        let mut sum = 0;
+        for node in self.nodes.values() {
+            let status = node.ask(&["status", "--counters"])?;
+            let counters = status["counters"].as_array();
+            let counters = counters.ok_or_else(|| Error::Unmet("status shows no counters".into()))?;
+            let wanted = counters
+                .iter()
+                .filter(|row| row["name"].as_str().is_some_and(&is_wanted));
+            sum += wanted.filter_map(|row| row["value"].as_u64()).sum::<u64>();
+        }
+        Ok(sum)
+    }
+
+    /// Returns the cluster status from the first node that answers.
+    pub fn view(&self) -> Result<View> {
+        let mut first = None;
+        for node in self.nodes.values().filter(|node| node.pid().is_some()) {
+            match node.view() {
+                Ok(view) => return Ok(view),
+                Err(error) => first = first.or(Some(error)),
+            }
+        }
+        Err(first.unwrap_or_else(|| Error::Unmet("no node runs".into())))
+    }
+
+    /// Brings all links up, thaws all nodes and clears all injected faults.
+    pub fn heal(&mut self) -> Result<()> {
+        self.mesh.heal();
+        if let Ok(relay) = self.relay() {
+            relay.reconnect();
+        }
+        self.set_link_of_routers(true)?;
+        for router in &mut self.routers {
+            router.resume()?;
+            firewall::open(&router.namespace)?;
+        }
+        for node in self.nodes.values() {
+            node.cure()?;
+            node.thaw()?;
+            firewall::open(&node.namespace)?;
+            for router in &self.routers {
+                router.set_link(node.id, true)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Router 2's address towards a node.
+pub fn router6(node: u8) -> Ipv6Addr {
+    Ipv6Addr::new(0xfd00, 2, node.into(), 0, 0, 0, 0, 1)
+}

@@ -1,0 +1,294 @@
+//! The `bench` command: forwarding rates compared with l2tpns, session setup rate, and memory and CPU per
+//! session. The daemon runs with its durable Raft log.
+
+mod cluster;
+mod console;
+pub(crate) mod forwarding;
+mod outage;
+mod probes;
+pub(crate) mod radius;
+mod scale;
+mod session_memory;
+mod setup;
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::node_config::{NodeUnderTest, USER};
+use holdfast_lab::{cleanup, node_program};
+
+use crate::restart::Error;
+
+pub use cluster::{ClusterResult, cluster};
+pub(crate) use forwarding::cpu::Used;
+pub use forwarding::{BY_KERNEL, Kind, PathOptions, quick_cells, results};
+pub use outage::{OutageResult, outage};
+pub use session_memory::{HoldResult, hold};
+pub use setup::{SetupResult, setup};
+
+/// Timeout for the node to acknowledge the CDNs of all calls.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Number of simulated LACs. Each has its own socket.
+const LACS: u16 = 8;
+
+/// Options of `bench`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    #[command(flatten)]
+    path: PathOptions,
+    /// Measure the setup rate: establish `--sessions` sessions as fast as possible
+    #[arg(long)]
+    setup: bool,
+    /// Use a RADIUS server on loopback for authentication and accounting
+    #[arg(long, requires = "setup")]
+    radius: bool,
+    /// Measure memory with N sessions, then close them and measure the setup rate again
+    #[arg(long, value_name = "N")]
+    hold: Option<u32>,
+    /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
+    #[arg(long, value_name = "N")]
+    cluster: Option<u32>,
+    /// Measure memory, queries, failover and recovery of a three-node cluster with N dual-stack sessions with fixed addresses (needs root)
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "500000", value_parser = clap::value_parser!(u32).range(1_000..=990_000))]
+    scale: Option<u32>,
+    /// Redial N such sessions in N / 10 tunnels twice, and kill the leader each time (needs root)
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "200000", value_parser = clap::value_parser!(u32).range(1_000..=490_000))]
+    redial: Option<u32>,
+    /// With `--scale` or `--redial`, configure no `fixed_blocks`, so that every address and prefix is a route
+    #[arg(long)]
+    without_blocks: bool,
+    /// Measure the CPU time, memory and disk space that probing N lines costs
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
+    probes: Option<u32>,
+    /// Measure how long the pages of the web console take with N lines
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
+    console: Option<u32>,
+    /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    anchored: Option<u8>,
+    /// Measure the frame rates of an Ethernet pseudowire, beside QEMU's, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    ethernet: Option<u8>,
+    /// Measure the delay and loss of calls beside TCP transfers at a rate limit, and the same with CAKE (needs root)
+    ///
+    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 25 minutes.
+    #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
+    shaping: Option<String>,
+    /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
+    #[arg(long)]
+    aggregate: bool,
+    /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
+    isp_mix: Option<u8>,
+    /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` measures too
+    #[arg(long, value_name = "PROGRAM", requires = "isp_mix")]
+    baseline: Option<PathBuf>,
+    /// Connect N sessions and their tunnels at once, as after an outage
+    ///
+    /// The benchmark runs first with a tenth of the sessions, then with all sessions on a fresh node.
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
+    outage: Option<u32>,
+    /// Number of LACs that reconnect [default: one per 20 tunnels]
+    #[arg(long, value_name = "N", requires = "outage")]
+    outage_lacs: Option<u32>,
+    /// Number of sessions in a setup rate measurement
+    #[arg(long, default_value_t = 10_000)]
+    sessions: u32,
+    /// Number of tunnels
+    #[arg(long, default_value_t = 100)]
+    tunnels: u32,
+    /// Maximum number of calls in setup at the same time
+    #[arg(long, default_value_t = 400)]
+    concurrency: u32,
+    /// How long `--hold` keeps the sessions up, in seconds
+    #[arg(long, default_value_t = 30)]
+    seconds: u64,
+    /// Path of the `holdfast` binary [default: build it from this workspace]
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// Print one JSON object per measurement instead of text
+    ///
+    /// The forwarding benchmark also writes all results to FILE, if given.
+    #[arg(long, value_name = "FILE", num_args = 0..=1)]
+    json: Option<Option<PathBuf>>,
+}
+
+/// The binary under test and the size of the load.
+#[derive(Clone, Debug)]
+pub struct Setting {
+    pub program: PathBuf,
+    /// The `holdfast-testbed` binary, which is spawned as the simulator.
+    pub testbed: PathBuf,
+    pub sessions: u32,
+    pub tunnels: u32,
+    pub concurrency: u32,
+}
+
+impl Options {
+    /// Runs the requested benchmarks. The exit code is 1 if a session did not come up or was lost.
+    pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
+        // Measure the release build, because users install that build.
+        let program = node_program::find_or_build_in("release", self.program.as_deref())?;
+        let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
+        let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
+            || self.scale.or(self.redial).is_some()
+            || self.shaping.is_some()
+            || self.aggregate;
+        if !self.setup && !has_own_bed && counts == [None; 5] {
+            return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
+        }
+        // The cluster benchmark installs its own namespace cleanup.
+        if self.setup
+            || self
+                .hold
+                .or(self.outage)
+                .or(self.probes)
+                .or(self.console)
+                .is_some()
+        {
+            cleanup::install()?;
+        }
+        let setting = Setting {
+            program,
+            testbed: std::env::current_exe()?,
+            sessions: self.sessions,
+            tunnels: self.tunnels,
+            concurrency: self.concurrency,
+        };
+        let mut passed = true;
+        if self.setup {
+            let result = setup(&setting, self.radius)?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.hold {
+            let result = hold(&setting, count, Duration::from_secs(self.seconds))?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.cluster {
+            let result = cluster(&setting, count)?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.scale {
+            let result = scale::hold(&setting, count, !self.without_blocks)?;
+            passed &= result.violations.is_empty();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.redial {
+            let result = scale::redial(&setting, count, !self.without_blocks)?;
+            passed &= result.violations.is_empty();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.outage {
+            let result = outage(&setting, count, self.outage_lacs)?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(count) = self.probes {
+            let result = probes::probes(&setting, count)?;
+            passed &= result.on.probes_per_second > 0.0;
+            self.print(&result)?;
+        }
+        if let Some(count) = self.console {
+            let result = console::console(&setting, count)?;
+            passed &= result.sessions_lost == 0;
+            self.print(&result)?;
+        }
+        if let Some(rounds) = self.anchored {
+            crate::chaos::prepare()?;
+            let result = forwarding::anchored(&setting.program, usize::from(rounds))?;
+            passed &= result.is_complete();
+            self.print(&result)?;
+        }
+        if let Some(rounds) = self.ethernet {
+            crate::chaos::prepare()?;
+            self.print(&forwarding::ethernet(&setting.program, usize::from(rounds))?)?;
+        }
+        if self.aggregate {
+            crate::chaos::prepare()?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
+            self.print(&forwarding::aggregate(&setting.program)?)?;
+        }
+        if let Some(rounds) = self.isp_mix {
+            crate::chaos::prepare()?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool"), ("chrt", "util-linux")])?;
+            let result = forwarding::isp_mix(&setting.program, self.baseline.as_deref(), rounds.into());
+            self.print(&result.map_err(|error| error.to_string())?)?;
+        }
+        if let Some(patterns) = &self.shaping {
+            crate::chaos::prepare()?;
+            holdfast_host::apt::install_missing(&[("iperf3", "iperf3"), ("ethtool", "ethtool")])?;
+            self.print(&forwarding::shaping(&setting.program, patterns).map_err(|error| error.to_string())?)?;
+        }
+        Ok(if passed {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+
+    fn print(&self, result: &(impl serde::Serialize + std::fmt::Display)) -> serde_json::Result<()> {
+        if self.json.is_some() {
+            println!("{}", serde_json::to_string(result)?);
+        } else {
+            println!("{result}");
+        }
+        Ok(())
+    }
+}
+
+/// Starts a new node and a simulator with `sessions` subscribers.
+fn start(setting: &Setting, sessions: u32) -> Result<(NodeUnderTest, Simulator), Error> {
+    let mut node = NodeUnderTest::new(&setting.program)?;
+    node.daemon.start()?;
+    let simulator = simulate(setting, &node, sessions)?;
+    Ok((node, simulator))
+}
+
+/// Starts a simulator with `sessions` subscribers for a running node. Each simulator gets a new source
+/// address, because the node throttles subscribers that redial repeatedly within seconds.
+fn simulate(setting: &Setting, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
+    static SITE: AtomicU8 = AtomicU8::new(1);
+    let plan = Plan {
+        target: node.daemon.address(),
+        source: Ipv4Addr::new(127, 0, 0, SITE.fetch_add(1, Relaxed)).into(),
+        lacs: LACS,
+        tunnels: setting.tunnels,
+        sessions,
+        user: USER.into(),
+        password: USER.into(),
+        ..Plan::default()
+    };
+    Ok(Simulator::spawn(Path::new(&setting.testbed), &plan)?)
+}
+
+/// Opens each tunnel with one call and then ends those calls, so that measurements exclude tunnel setup.
+fn open_tunnels(simulator: &mut Simulator, tunnels: u32) -> Result<(), Error> {
+    simulator.dial(tunnels, None)?;
+    simulator.wait_until("all tunnels up", Duration::from_secs(60), |report| {
+        report.sessions_open == u64::from(tunnels)
+    })?;
+    release(simulator)?;
+    simulator.ask(&Command::ResetMeasurements)?;
+    Ok(())
+}
+
+/// Ends every call and waits until the node has acknowledged each CDN.
+fn release(simulator: &mut Simulator) -> Result<(), Error> {
+    simulator.ask(&Command::HangUp {
+        from: 0,
+        sessions: None,
+        by: Default::default(),
+    })?;
+    // The check sends a HELLO after the last CDN, so its acknowledgement covers all CDNs.
+    simulator.check(RELEASE_TIMEOUT)?;
+    Ok(())
+}

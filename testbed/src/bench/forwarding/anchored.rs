@@ -1,0 +1,248 @@
+//! The packet rates of anchored sessions (sequence numbers, MPPE) in a cluster, compared with plain sessions in the same run.
+//!
+//! MPPE cannot be measured by overloading the node, because a session does not survive the loss of thousands of packets in a
+//! row. The generator therefore keeps a fixed number of packets in flight.
+
+pub(super) mod lac;
+pub(super) mod topology;
+
+use std::fmt;
+use std::net::{SocketAddrV4, UdpSocket};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use self::lac::Lac;
+use self::topology::{Bed, CORE, LNS};
+use super::load::{Lane, Load, Message};
+use super::results::Range;
+use super::table::short;
+use super::topology::SINK;
+use super::{cores, packet};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Bytes of the IP packets: small ones, and the largest that MPPE carries over PPPoE.
+const SIZES: [usize; 2] = [64, 1_488];
+
+/// Packets per measurement.
+const PACKETS: u64 = 100_000;
+
+/// Maximum packets in flight. They all fit in a TUN queue.
+const WINDOW: u64 = 384;
+
+/// Packets that have not arrived after this time without progress count as lost.
+const STALL: Duration = Duration::from_millis(200);
+
+/// A run fails if a case loses more than this fraction of its packets.
+const LOSS_MAX: f64 = 0.05;
+
+/// What kind of session a case uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Kind {
+    Plain,
+    Sequenced,
+    Mppe,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+struct Case {
+    sessions: Kind,
+    upstream: bool,
+    /// Whether the packets arrive at the member that does not own the sessions.
+    passed: bool,
+    bytes: usize,
+}
+
+/// One measurement of a case.
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    rate: f64,
+    lost: u64,
+    /// Nanoseconds of CPU time per packet, on the owner and on the other member.
+    cpu: [f64; 2],
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    #[serde(flatten)]
+    case: Case,
+    packets_per_second: Range,
+    /// Packet rate relative to plain sessions of the same round, direction and size.
+    ratio: Range,
+    owner_cpu_ns: f64,
+    other_cpu_ns: f64,
+    loss: f64,
+}
+
+/// Result of [`anchored`].
+#[derive(Debug, Serialize)]
+pub struct AnchoredResult {
+    rows: Vec<Row>,
+}
+
+/// Measures every case `rounds` times, alternately.
+pub fn anchored(program: &Path, rounds: usize) -> Result<AnchoredResult> {
+    let cores = cores::Cores::divide(&cores::allowed()?, 1);
+    let bed = Bed::build(program, &cores)?;
+    let lacs = [Kind::Plain, Kind::Sequenced, Kind::Mppe].map(|kind| Lac::dial(&bed, kind));
+    let mut lacs = lacs.into_iter().collect::<Result<Vec<_>>>()?;
+    let core = bed.bind(CORE)?;
+    bed.discard_arrivals()?;
+    cores::pin(&cores.others)?;
+    let cases = cases();
+    let mut readings = vec![Vec::new(); cases.len()];
+    for _ in 0..rounds {
+        for (case, readings) in cases.iter().zip(&mut readings) {
+            readings.push(measure(&bed, &mut lacs[case.sessions as usize], &core, *case)?);
+        }
+    }
+    let mut plain = &readings[0];
+    let rows = cases.iter().zip(&readings).map(|(case, readings)| {
+        if case.sessions == Kind::Plain {
+            plain = readings;
+        }
+        Row::new(*case, readings, plain)
+    });
+    Ok(AnchoredResult { rows: rows.collect() })
+}
+
+/// The plain case comes first in each direction and size. Sequence numbers anchor only the downstream direction.
+fn cases() -> Vec<Case> {
+    let anchored = |kind| [(kind, false), (kind, true)];
+    let mut cases = Vec::new();
+    for (bytes, upstream) in SIZES
+        .into_iter()
+        .flat_map(|bytes| [(bytes, false), (bytes, true)])
+    {
+        let sequenced = anchored(Kind::Sequenced).into_iter().filter(|_| !upstream);
+        let all = [(Kind::Plain, false)]
+            .into_iter()
+            .chain(sequenced)
+            .chain(anchored(Kind::Mppe));
+        cases.extend(all.map(|(sessions, passed)| Case {
+            sessions,
+            upstream,
+            passed,
+            bytes,
+        }));
+    }
+    cases
+}
+
+fn measure(bed: &Bed, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Reading> {
+    let [owner, other] = bed.owner_and_other(lac.name())?;
+    bed.route_to(if case.passed { other } else { owner })?;
+    let mut load = |packets| load(lac, core, case, packets);
+    // Warm-up packet, during which the members confirm their inter-node forwarding path.
+    drop(payload_of_one(bed, &load(1)?));
+    let payload = payload_of_one(bed, &load(1)?)?;
+    let load = load(PACKETS)?;
+    let cpu = || -> Result<_> { Ok([owner.ran()?, other.ran()?]) };
+    let (before, cpu_before, start) = (bed.arrived()?, cpu()?, Instant::now());
+    let arrived = load.run_in_window(PACKETS, WINDOW, STALL, || Ok((bed.arrived()? - before) / payload))?;
+    let (seconds, cpu_after) = (start.elapsed().as_secs_f64(), cpu()?);
+    Ok(Reading {
+        rate: arrived as f64 / seconds,
+        lost: PACKETS.saturating_sub(arrived),
+        cpu: [0, 1].map(|at| (cpu_after[at] - cpu_before[at]).as_nanos() as f64 / arrived.max(1) as f64),
+    })
+}
+
+/// The bytes by which [`Bed::arrived`] grows for one packet of this load.
+fn payload_of_one(bed: &Bed, load: &Load) -> Result<u64> {
+    let before = bed.arrived()?;
+    load.run_in_window(1, 1, 10 * STALL, || Ok(u64::from(bed.arrived()? > before)))?;
+    std::thread::sleep(Duration::from_millis(20));
+    match bed.arrived()? - before {
+        0 => Err("a single packet was not forwarded".into()),
+        bytes => Ok(bytes),
+    }
+}
+
+/// Builds a load of single datagrams, round-robin over the LAC's sessions.
+fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Load> {
+    let (socket, messages) = if case.upstream {
+        let packet = |own| packet::udp(SocketAddrV4::new(own, SINK.port()), SINK, 0, case.bytes, &[]);
+        let messages = lac.data_messages(packets as usize, packet).into_iter();
+        (
+            lac.socket(),
+            messages.map(|octets| Message { octets, to: LNS }).collect(),
+        )
+    } else {
+        let message = |address| Message {
+            octets: vec![0; case.bytes - packet::HEADERS],
+            to: SocketAddrV4::new(address, SINK.port()),
+        };
+        (core, lac.addresses().map(message).collect())
+    };
+    Ok(Load {
+        lanes: vec![Lane {
+            socket: socket.try_clone()?,
+            messages,
+        }],
+        segment: None,
+        datagrams: 1,
+    })
+}
+
+impl Row {
+    fn new(case: Case, readings: &[Reading], plain: &[Reading]) -> Self {
+        let range = |value: &dyn Fn(&Reading, &Reading) -> f64| {
+            let values = readings.iter().zip(plain).map(|(own, plain)| value(own, plain));
+            Range::of(&values.collect::<Vec<_>>()).unwrap_or_default()
+        };
+        Self {
+            case,
+            packets_per_second: range(&|own, _| own.rate),
+            ratio: range(&|own, plain| own.rate / plain.rate),
+            owner_cpu_ns: range(&|own, _| own.cpu[0]).median,
+            other_cpu_ns: range(&|own, _| own.cpu[1]).median,
+            loss: range(&|own, _| own.lost as f64 / PACKETS as f64).maximum,
+        }
+    }
+}
+
+impl AnchoredResult {
+    /// Whether every case has forwarded its packets.
+    pub fn is_complete(&self) -> bool {
+        self.rows.iter().all(|row| row.loss <= LOSS_MAX)
+    }
+}
+
+impl fmt::Display for AnchoredResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "two members that share one core, {} sessions, cluster MTU 1500",
+            lac::SESSIONS
+        )?;
+        writeln!(
+            f,
+            "sessions   direction  bytes  arrives at  packets/s  Mbit/s  ratio to plain       CPU ns: owner  other    lost"
+        )?;
+        for row in &self.rows {
+            let (Case { sessions, bytes, .. }, rate) = (row.case, row.packets_per_second.median);
+            let Range {
+                minimum,
+                median,
+                maximum,
+            } = row.ratio;
+            writeln!(
+                f,
+                "{:<10} {:<10} {bytes:>5}  {:<10} {:>10} {:>7.0}  {median:.2} ({minimum:.2} to {maximum:.2}) {:>14.0} {:>6.0} {:>5.1} %",
+                format!("{sessions:?}").to_lowercase(),
+                if row.case.upstream { "up" } else { "down" },
+                if row.case.passed { "other node" } else { "owner" },
+                short(rate),
+                rate * bytes as f64 * 8.0 / 1e6,
+                row.owner_cpu_ns,
+                row.other_cpu_ns,
+                row.loss * 100.0,
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,157 @@
+//! A benchmark LAC whose sessions are all plain, all sequenced or all MPPE. It stops responding once the
+//! sessions are up.
+
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use holdfast_lab::caller::{ScriptedLac, data_message};
+use holdfast_protocol::Settings;
+use holdfast_protocol::header::{self, DataHeader, Packet};
+
+use super::topology::{Bed, LAC, LNS};
+use super::{Kind, Result};
+
+pub const SESSIONS: u16 = 100;
+
+/// Configuration: the keys of the first `[[lac]]` section, followed by a second section.
+pub const PROFILES: &str =
+    "host_name = \"Mppe\"\nmppe = \"required\"\n\n[[lac]]\nname = \"others\"\nhost_name = \"*\"";
+
+/// Includes the time for the cluster's first election.
+const DIAL_LIMIT: Duration = Duration::from_secs(60);
+
+/// Negotiation is considered finished after this time without a datagram.
+const SILENCE: Duration = Duration::from_millis(300);
+
+#[derive(Debug)]
+pub struct Lac {
+    name: String,
+    lac: ScriptedLac,
+    socket: UdpSocket,
+    ns: u16,
+}
+
+/// The `[[user]]` sections for the names that [`ScriptedLac`] gives its subscribers.
+pub fn users() -> String {
+    let numbers = (1..=3u32).flat_map(|tunnel| (1..=SESSIONS).map(move |call| tunnel << 8 | u32::from(call)));
+    numbers
+        .map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n"))
+        .collect()
+}
+
+impl Lac {
+    pub fn dial(bed: &Bed, kind: Kind) -> Result<Self> {
+        let (socket, name) = (bed.bind(LAC)?, format!("{kind:?}"));
+        socket.set_read_timeout(Some(SILENCE))?;
+        let settings = Settings {
+            host_name: name.clone().into_bytes(),
+            max_retransmits: 100,
+            setup_timeout: DIAL_LIMIT,
+            ..Settings::default()
+        };
+        let mut lac = ScriptedLac::new(
+            Duration::ZERO,
+            socket.local_addr()?,
+            kind as u16 + 1,
+            SESSIONS,
+            settings,
+        );
+        lac.line.sequencing = kind == Kind::Sequenced;
+        let (mut lac, start) = (
+            Self {
+                name,
+                lac,
+                socket,
+                ns: 0,
+            },
+            Instant::now(),
+        );
+        loop {
+            let is_silent = !lac.turn(start.elapsed())?;
+            let up = lac
+                .lac
+                .line
+                .calls
+                .values()
+                .filter(|call| call.client.is_up())
+                .count();
+            if is_silent && up == usize::from(SESSIONS) {
+                return Ok(lac);
+            }
+            if start.elapsed() > DIAL_LIMIT {
+                return Err(format!("{up} of {SESSIONS} sessions of the kind {kind:?} came up").into());
+            }
+        }
+    }
+
+    /// Sends what is due, and handles one datagram. Returns whether one arrived.
+    fn turn(&mut self, now: Duration) -> Result<bool> {
+        self.lac.line.connection.handle_timeout(now);
+        self.lac.settle(now);
+        let line = &mut self.lac.line;
+        while let Some(datagram) = line.connection.poll_transmit(now) {
+            self.socket.send_to(&datagram, LNS)?;
+        }
+        for call in line.calls.values_mut() {
+            call.client.handle_timeout(now);
+            if let Some((tunnel, session)) = line.connection.peer().tunnel.zip(call.peer) {
+                for frame in call.client.out.drain(..) {
+                    // One counter serves all sessions, because gaps are allowed.
+                    self.ns = self.ns.wrapping_add(1);
+                    let header = DataHeader {
+                        ns: line.sequencing.then_some(self.ns),
+                        ..DataHeader::short(tunnel, session)
+                    };
+                    self.socket
+                        .send_to(&header.message(&frame).ok_or("a frame is too long")?, LNS)?;
+                }
+            }
+        }
+        let mut buffer = [0; 2048];
+        let Ok(length) = self.socket.recv(&mut buffer) else {
+            return Ok(false);
+        };
+        match header::decode(&buffer[..length])? {
+            Packet::Control(_) => self.lac.handle_input(now, &buffer[..length]),
+            Packet::Data(data) => {
+                if let Some(call) = data.session.and_then(|session| line.calls.get_mut(&session)) {
+                    call.client.handle_input(now, data.payload);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn socket(&self) -> &UdpSocket {
+        &self.socket
+    }
+
+    pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.lac.line.calls.values().map(|call| call.client.address())
+    }
+
+    /// Builds `count` data messages, round-robin over the sessions. `packet` builds an IPv4 packet from a
+    /// subscriber's address. An MPPE message can be sent only once, so none is repeated.
+    pub fn data_messages(&mut self, count: usize, packet: impl Fn(Ipv4Addr) -> Vec<u8>) -> Vec<Vec<u8>> {
+        let line = &mut self.lac.line;
+        let tunnel = line.connection.peer().tunnel.expect("the tunnel is up");
+        let mut calls: Vec<_> = line
+            .calls
+            .values_mut()
+            .map(|call| (packet(call.client.address()), call))
+            .collect();
+        let message = |number: usize| {
+            let (packet, call) = &mut calls[number % usize::from(SESSIONS)];
+            data_message(
+                tunnel,
+                call.peer.expect("the call is up"),
+                &call.client.ipv4_frame(packet),
+            )
+        };
+        (0..count).map(message).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Measures the fast path, and the servers that it is compared with, using a [frame loop](super::frame_loop).
+
+use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::NodeUnderTest;
+use ipnet::Ipv6Net;
+
+use super::cases::Wheel;
+use super::fixture::{RATE, Stand, higher, lower, reading};
+use super::frame_loop::{self, Load, Member, Threads, Turned};
+use super::packet::address;
+use super::results::{COST, Reading};
+use super::run::Plan;
+use super::server::Server;
+use super::sessions::Subscriber;
+use super::topology::{Bed, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
+
+/// Runs one frame loop case on a server whose sessions are up.
+pub fn measure(stand: &Stand<'_>, wheel: &Wheel) -> Result<Vec<Reading>> {
+    let Some(threads) = stand.threads else {
+        return Ok(Vec::new());
+    };
+    let mut members = members(&stand.sessions.some(LACS, wheel.sessions));
+    if wheel.ipv6 {
+        let Server::Holdfast(node) = &stand.server else {
+            return Ok(Vec::new());
+        };
+        move_to_ipv6(&mut members, node)?;
+    }
+    let load = Load {
+        direction: wheel.direction,
+        octets: wheel.octets,
+        members: &members,
+    };
+    let before = by_kernel(&stand.server)?;
+    let server = Some(stand.server.pid());
+    let turned = frame_loop::turn(stand.bed, threads, server, &load, stand.plan.times.steady)?;
+    let mut readings = readings(&turned)?;
+    readings.extend(part_since(&stand.server, before, turned.forwarded)?);
+    Ok(readings)
+}
+
+pub fn members(subscribers: &[Subscriber]) -> Vec<Member> {
+    let member = |subscriber: &Subscriber| Member {
+        address: subscriber.address.into(),
+        ids: Some(subscriber.ids),
+    };
+    subscribers.iter().map(member).collect()
+}
+
+/// Gives each session an IPv6 address from the link prefix that the node assigned to it.
+pub fn move_to_ipv6<'a>(
+    members: impl IntoIterator<Item = &'a mut Member>,
+    node: &NodeUnderTest,
+) -> Result<()> {
+    let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
+    let prefixes = sessions.iter().filter_map(|session| {
+        let prefix: Ipv6Net = session.link_prefix.as_ref()?.parse().ok()?;
+        Some(((session.tunnel_id, session.session_id), prefix))
+    });
+    let prefixes: BTreeMap<_, _> = prefixes.collect();
+    for member in members {
+        let ids = member.ids.map(|ids| (ids.peer_tunnel, ids.peer_session));
+        let prefix = ids.and_then(|ids| prefixes.get(&ids));
+        let prefix = prefix.ok_or_else(|| Error::unmet("a session has no IPv6"))?;
+        member.address = Ipv6Addr::from_bits(prefix.network().to_bits() | 1).into();
+    }
+    Ok(())
+}
+
+/// Name of the metric for the share of packets that took the fast path.
+pub const BY_KERNEL: &str = "by-kernel";
+
+/// Returns the fast path's packet count, or `None` if the server has no fast path.
+pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
+    let Server::Holdfast(node) = server else {
+        return Ok(None);
+    };
+    let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
+    let Some(fast) = status.fast_path else {
+        return Ok(None);
+    };
+    expect_that(fast.on, || format!("the fast path is {}", fast.text))?;
+    Ok(Some(fast.packets))
+}
+
+/// Returns the percentage of `packets` that took the fast path since the count was `before`.
+pub fn part_since(server: &Server, before: Option<u64>, packets: u64) -> Result<Option<Reading>> {
+    let both = before.zip(by_kernel(server)?);
+    Ok(both.map(|(before, after)| {
+        let part = (after - before) as f64 / packets.max(1) as f64;
+        reading(higher(BY_KERNEL, "% of the packets"), part * 100.0)
+    }))
+}
+
+/// Measures plain kernel routing of the same packets, without L2TP or an LNS.
+pub fn plain(plan: &Plan, bed: &Bed, threads: &Threads, wheel: &Wheel) -> Result<Vec<Reading>> {
+    if wheel.ipv6 {
+        return Ok(Vec::new());
+    }
+    let members = (0..wheel.sessions as u32).map(|number| Member {
+        address: address(FIRST_SUBSCRIBER, number).into(),
+        ids: None,
+    });
+    let load = Load {
+        direction: wheel.direction,
+        octets: wheel.octets,
+        members: &members.collect::<Vec<_>>(),
+    };
+    let route = format!("{POOL} via {} dev access", lac_address(0).ip());
+    bed.server.ip(&format!("route replace {route}"))?;
+    let turned = frame_loop::turn(bed, threads, None, &load, plan.times.steady);
+    bed.server.ip(&format!("route del {route}"))?;
+    readings(&turned?)
+}
+
+fn readings(turned: &Turned) -> Result<Vec<Reading>> {
+    expect_that(turned.strange == 0, || {
+        format!(
+            "{} of {} packets came out as those of others",
+            turned.strange, turned.forwarded
+        )
+    })?;
+    let Some(rate) = turned.rate else {
+        let note = format!(
+            "one round has no result: {} looping frames were left at its end",
+            turned.left
+        );
+        let none = Reading {
+            note: Some(note),
+            ..reading(RATE, f64::NAN)
+        };
+        return Ok(vec![none, reading(lower("cost", COST), f64::NAN)]);
+    };
+    Ok(vec![
+        reading(RATE, rate),
+        reading(lower("cost", COST), turned.cost),
+        reading(higher("server-core", "% busy"), turned.near_busy),
+        reading(lower("other-core", "% busy"), turned.far_busy),
+    ])
+}

@@ -1,0 +1,265 @@
+//! Measures each kind of benchmark case on a running server with established sessions.
+
+use std::time::Duration;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::NodeUnderTest;
+
+use super::cases::{Beside, Cell, Direction, RATE_OCTETS, Sending, Size};
+use super::cores::Cores;
+use super::frame_loop::Threads;
+use super::load_builder::{self, Shape};
+use super::next_lns::Asleep;
+use super::results::{Better, MEMORY, Metric, RATE_EXCESS, Reading, SESSION_MEMORY};
+use super::run::Plan;
+use super::server::{Kind, Server};
+use super::sessions::Sessions;
+use super::topology::{Bed, LACS};
+use super::{fast_path, first_packet, latency, rate_limit, tcp, udp};
+
+/// Wait before measuring memory, so that logs and allocators settle.
+const REST: Duration = Duration::from_secs(5);
+/// The background load for latency probes. It runs at half its peak rate.
+const BESIDE: (Sending, Size) = (Sending::Plain, Size::Octets(512));
+
+pub(super) const RATE: Metric = higher("", "packets/s");
+const BITS: Metric = higher("", "bit/s");
+const OFF_RATE: Metric = lower("", RATE_EXCESS);
+pub(super) const CALLS: Metric = higher("", "sessions/s");
+const OCTETS: Metric = lower("", SESSION_MEMORY);
+
+pub(super) const fn higher(name: &'static str, unit: &'static str) -> Metric {
+    Metric {
+        name,
+        unit,
+        better: Better::Higher,
+    }
+}
+
+pub(super) const fn lower(name: &'static str, unit: &'static str) -> Metric {
+    Metric {
+        name,
+        unit,
+        better: Better::Lower,
+    }
+}
+
+/// Creates a reading without a note.
+pub(super) fn reading(metric: Metric, value: f64) -> Reading {
+    Reading {
+        metric,
+        value,
+        note: None,
+    }
+}
+
+/// Returns the throughput and the CPU utilization, which shows whether the server was the bottleneck.
+pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
+    vec![
+        reading(BITS, transfer.bits_per_second),
+        reading(lower("server-cores", "% busy"), transfer.server_busy),
+        reading(lower("other-cores", "% busy"), transfer.others_busy),
+    ]
+}
+
+/// A server under test, with its topology and sessions.
+#[derive(Debug)]
+pub(super) struct Stand<'a> {
+    pub bed: &'a Bed,
+    pub cores: &'a Cores,
+    pub plan: &'a Plan,
+    pub kind: Kind,
+    pub server: Server,
+    /// The next LNS, in the tunnel switching cases.
+    pub next: Option<NodeUnderTest>,
+    pub sessions: Sessions,
+    /// The server's downstream encapsulation overhead in bytes.
+    pub overhead: usize,
+    /// Bytes per session and total bytes of the process, once measured.
+    pub memory: Option<(f64, f64)>,
+    /// The NAPI threads of the server, LAC and core interfaces, in the frame loop cases.
+    pub threads: Option<&'a Threads>,
+    /// Rate limit per session in Mbit/s.
+    pub rate: Option<u32>,
+}
+
+impl Stand<'_> {
+    /// Sets up the sessions and checks forwarding. If `few` is set, also measures the memory growth from
+    /// `few` sessions to all.
+    pub fn prepare(&mut self, sessions: u32, few: Option<u32>) -> Result<()> {
+        self.sessions.open_tunnels()?;
+        let before = few.map(|few| {
+            self.sessions.dial(few)?;
+            self.memory_now()
+        });
+        let before = before.transpose()?;
+        self.sessions.dial(sessions)?;
+        if let (Some(few), Some(before)) = (few, before) {
+            let all = self.memory_now()?;
+            self.memory = Some(((all - before) / f64::from(sessions - few), all));
+        }
+        self.sessions.expect_forwarding()?;
+        self.overhead = first_packet::overhead(self.bed, &self.sessions)?;
+        Ok(())
+    }
+
+    fn memory_now(&self) -> Result<f64> {
+        std::thread::sleep(REST);
+        let memory = Memory::of(self.server.pid()).map_err(|source| Error::io("memory", source))?;
+        Ok(memory.pss as f64)
+    }
+
+    /// Adds the server's name and last log lines to an error.
+    pub fn blame(&self, error: Error) -> Error {
+        Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.words()))
+    }
+
+    pub fn measure(&self, cell: &Cell) -> Result<Vec<Reading>> {
+        match *cell {
+            Cell::Udp {
+                direction,
+                sending,
+                size,
+                sessions,
+            } => {
+                let shape = Shape {
+                    direction,
+                    sending,
+                    size,
+                    train: self.plan.train,
+                };
+                self.udp(shape, sessions)
+            }
+            Cell::Tcp { direction, flows } => self.tcp(direction, flows),
+            Cell::Latency { direction, beside } => self.latency(direction, beside),
+            // l2tpns preallocates its tables at start, so report the total as well as the growth per session.
+            Cell::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
+                vec![reading(OCTETS, session), reading(lower("all", MEMORY), all)]
+            })),
+            Cell::Rate { direction } => self.rate(direction),
+            Cell::Wheel(wheel) => fast_path::measure(self, &wheel),
+            // Setup cases start their own server.
+            Cell::Setup { .. } => Ok(Vec::new()),
+        }
+    }
+
+    /// Builds the load for `sessions` sessions. Up to 100 sessions use a single LAC.
+    fn path<'b>(&'b self, shape: Shape, sessions: usize, places: &'b [usize]) -> Result<udp::Path<'b>> {
+        let lacs = if sessions > 100 { LACS } else { 1 };
+        let subscribers = self.sessions.some(lacs, sessions);
+        load_builder::path(
+            self.bed,
+            &self.sessions,
+            &subscribers,
+            shape,
+            self.overhead,
+            places,
+        )
+    }
+
+    fn udp(&self, shape: Shape, sessions: usize) -> Result<Vec<Reading>> {
+        let mut path = self.path(shape, sessions, &self.cores.others)?;
+        let asleep = self.next.as_ref().map(Asleep::new).transpose()?;
+        if asleep.is_some() {
+            path.growth = 0;
+        }
+        let result = path.measure(self.server.pid(), self.plan.times)?;
+        expect_that(result.found.rate > 0.0, || {
+            format!("forwards nothing in {} direction", shape.direction)
+        })?;
+        let note = result
+            .found
+            .generator_bound
+            .then(|| "limited by the load generator".to_owned());
+        Ok(vec![
+            Reading {
+                note,
+                ..reading(RATE, result.found.rate)
+            },
+            reading(lower("user", "ns/packet"), result.user_ns),
+            reading(lower("system", "ns/packet"), result.system_ns),
+            reading(lower("machine", "ns/packet"), result.machine_ns),
+        ])
+    }
+
+    /// Measures how far the throughput deviates from the sum of the sessions' rate limits.
+    fn rate(&self, direction: Direction) -> Result<Vec<Reading>> {
+        let Some(rate) = self.rate else {
+            return Ok(Vec::new());
+        };
+        // No batching, because a batch would exceed the burst allowance of a low rate limit.
+        let (sending, size, train) = (Sending::Plain, Size::Octets(RATE_OCTETS), 1);
+        let shape = Shape {
+            direction,
+            sending,
+            size,
+            train,
+        };
+        let sessions = self.sessions.subscribers.len();
+        let path = self.path(shape, sessions, &self.cores.others)?;
+        let allowed = f64::from(rate) * 1e6 * sessions as f64;
+        let found = rate_limit::measure(&path, RATE_OCTETS.into(), allowed, self.server.pid())?;
+        Ok(vec![
+            reading(OFF_RATE, (found.bits_per_second / allowed - 1.0) * 100.0),
+            reading(lower("server", "% of a core"), found.server_busy),
+        ])
+    }
+
+    fn tcp(&self, direction: Direction, flows: u32) -> Result<Vec<Reading>> {
+        let seconds = self.plan.tcp_seconds;
+        let transfer = tcp::through(self.bed, self.cores, &self.sessions, direction, flows, seconds)?;
+        Ok(tcp_reading(transfer))
+    }
+
+    fn latency(&self, direction: Direction, beside: Beside) -> Result<Vec<Reading>> {
+        let (core, places) = self
+            .cores
+            .others
+            .split_first()
+            .ok_or_else(|| Error::unmet("no core for the probes"))?;
+        let time = self.plan.latency;
+        let probe = || latency::measure(self.bed, &self.sessions, direction, *core, time);
+        let before = fast_path::by_kernel(&self.server)?;
+        let (latency, note) = match beside {
+            Beside::Nothing => (probe()?, None),
+            Beside::HalfPeak if places.is_empty() => return Ok(Vec::new()),
+            Beside::HalfPeak => {
+                let shape = Shape {
+                    direction,
+                    sending: BESIDE.0,
+                    size: BESIDE.1,
+                    train: self.plan.train,
+                };
+                let path = self.path(shape, 1, places)?;
+                let rate = path.search(self.plan.times)?.rate / 2.0;
+                let latency = std::thread::scope(|scope| {
+                    // The load runs slightly longer than the probes.
+                    let load = scope.spawn(|| path.load.run(places, rate, time + Duration::from_millis(400)));
+                    let latency = probe();
+                    load.join().expect("a generator does not panic")?;
+                    latency
+                })?;
+                (
+                    latency,
+                    Some(format!(
+                        "background load: {rate:.0} packets/s, packet size {}",
+                        shape.size
+                    )),
+                )
+            }
+        };
+        let lost = (latency.lost > 0.0).then(|| format!("{:.2} % of the probes lost", latency.lost * 100.0));
+        let p50 = Reading {
+            note,
+            ..reading(lower("p50", "us"), latency.p50)
+        };
+        let p99 = Reading {
+            note: lost,
+            ..reading(lower("p99", "us"), latency.p99)
+        };
+        let part = fast_path::part_since(&self.server, before, latency.sent as u64)?;
+        Ok([p50, p99].into_iter().chain(part).collect())
+    }
+}

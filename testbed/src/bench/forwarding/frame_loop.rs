@@ -1,0 +1,159 @@
+//! Loops a fixed set of frames through the server, to saturate a server that is faster than any generator.
+//! Case names and the XDP program call this loop a "wheel".
+//!
+//! ```text
+//!   LACs ---- the server ---- core          each pass rewrites a frame for the next session
+//!     ^                         |
+//!     +--- testbed/bpf, XDP ----+           or in the opposite direction
+//! ```
+//!
+//! No queue overflows, so the passes per second are the server's capacity. The cost is the CPU time of all
+//! threads that work for the server, including the NAPI threads of its interfaces.
+
+mod frame;
+mod napi_threads;
+mod program;
+
+use std::net::UdpSocket;
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::namespace::Namespace;
+
+use super::cases::Direction;
+use super::topology::{Bed, SINK, lac_address};
+use program::{Program, State};
+
+pub use frame::{HEAD, Load, Member};
+pub use napi_threads::Threads;
+#[cfg(test)]
+pub use program::is_compiled_from;
+
+/// Frames in the loop. An interface queues up to 256, and a packet thread reads 64 per batch.
+const FRAMES: u64 = 192;
+/// With fewer frames left in the loop, the server did not always have a full batch, so the result is invalid.
+const FRAMES_LEAST: u64 = 64;
+/// Frames injected back to back before each short pause.
+const JOIN: u64 = 16;
+const JOIN_PAUSE: Duration = Duration::from_micros(200);
+/// Destination port that marks a frame as newly injected.
+const NEW_PORT: u16 = 4001;
+/// Wait before the measurement starts.
+const SETTLE: Duration = Duration::from_millis(200);
+/// How long the loop keeps running after the measurement.
+const SLACK: Duration = Duration::from_millis(150);
+/// How long to wait for the server to emit the remaining frames after the loop has stopped.
+const PATIENCE: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_millis(10);
+/// Maximum runs, if the loop loses too many frames.
+const ATTEMPTS: u32 = 3;
+
+/// Result of a frame loop measurement.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Turned {
+    /// Packets per second. `None` if so many frames were lost that the server was not always busy.
+    pub rate: Option<f64>,
+    /// The server's CPU time per packet, in nanoseconds.
+    pub cost: f64,
+    /// CPU use of the server's threads in percent. `far_busy` covers the threads of the LAC and core
+    /// interfaces.
+    pub near_busy: f64,
+    pub far_busy: f64,
+    /// Total packets forwarded. `strange` counts those that came out with the wrong session or address.
+    pub forwarded: u64,
+    pub strange: u64,
+    /// Frames still in the loop at the end.
+    pub left: u64,
+}
+
+/// Loops frames through the server with PID `server`, or through plain kernel routing if it is `None`.
+pub fn turn(
+    bed: &Bed,
+    threads: &Threads,
+    server: Option<u32>,
+    load: &Load<'_>,
+    time: Duration,
+) -> Result<Turned> {
+    let mut turned = turn_once(bed, threads, server, load, time)?;
+    for _ in 1..ATTEMPTS {
+        if turned.rate.is_some() {
+            break;
+        }
+        let before = turned;
+        turned = turn_once(bed, threads, server, load, time)?;
+        turned.forwarded += before.forwarded;
+        turned.strange += before.strange;
+    }
+    expect_that(turned.forwarded > 0, || {
+        format!("forwards nothing in {} direction", load.direction)
+    })?;
+    Ok(turned)
+}
+
+fn turn_once(
+    bed: &Bed,
+    threads: &Threads,
+    server: Option<u32>,
+    load: &Load<'_>,
+    time: Duration,
+) -> Result<Turned> {
+    let (from, to) = match load.direction {
+        Direction::Up => (&bed.core, &bed.lac),
+        Direction::Down => (&bed.lac, &bed.core),
+    };
+    let mut wheel = Program::load(load, &load.sessions(bed)?, SETTLE + time + SLACK)?;
+    wheel.join([from, to])?;
+    fill(&bed.server, load)?;
+    std::thread::sleep(SETTLE);
+    let (before, used, start) = (wheel.state()?, threads.used(server)?, Instant::now());
+    std::thread::sleep(time);
+    let (after, now_used, wall) = (wheel.state()?, threads.used(server)?, start.elapsed());
+    let end = last_state(&wheel)?;
+    let packets = after.turned - before.turned;
+    let [near, far] = [0, 1].map(|end| (now_used[end] - used[end]).as_secs_f64());
+    // If this thread overslept, the loop stopped during the measurement, which invalidates it.
+    let is_whole = end.left >= FRAMES_LEAST && after.left == 0;
+    let rate = packets as f64 / wall.as_secs_f64();
+    Ok(Turned {
+        rate: is_whole.then_some(rate),
+        cost: near * 1e9 / packets.max(1) as f64,
+        near_busy: near / wall.as_secs_f64() * 100.0,
+        far_busy: far / wall.as_secs_f64() * 100.0,
+        forwarded: end.turned + end.left,
+        strange: end.strange,
+        left: end.left,
+    })
+}
+
+/// Waits until the loop has stopped and every frame has left the server.
+fn last_state(wheel: &Program) -> Result<State> {
+    std::thread::sleep(SLACK);
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let state = wheel.state()?;
+        if state.left >= FRAMES || Instant::now() > deadline {
+            return Ok(state);
+        }
+        std::thread::sleep(LOOK);
+    }
+}
+
+/// Injects the frames into the loop from the server's namespace.
+fn fill(server: &Namespace, load: &Load<'_>) -> Result<()> {
+    let io = |source| Error::io("the frames of the wheel", source);
+    let mut to = match load.direction {
+        Direction::Up => SINK,
+        Direction::Down => lac_address(0),
+    };
+    to.set_port(NEW_PORT);
+    let socket = server.enter(|| UdpSocket::bind("0.0.0.0:0"))?.map_err(io)?;
+    let payload = vec![0; usize::from(load.octets) - super::packet::HEADERS];
+    for number in 1..=FRAMES {
+        socket.send_to(&payload, to).map_err(io)?;
+        if number % JOIN == 0 {
+            std::thread::sleep(JOIN_PAUSE);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Builds the frames for `bench --isp-mix`.
+
+use super::super::cases::Direction::{self, Down, Up};
+use super::super::frame_loop::{HEAD, Load, Member};
+use super::super::packet::{ENCAPSULATION, HEADERS};
+use super::super::topology::Bed;
+use super::Result;
+
+/// Direction and size of the IP packets that each subscriber cycles through, in addition to the downloads.
+const MIXED: [(Direction, u16); 8] = [
+    (Down, 1_400),
+    (Up, 64),
+    (Down, 576),
+    (Down, 1_400),
+    (Up, 576),
+    (Down, 64),
+    (Down, 1_400),
+    (Up, 64),
+];
+/// The size of a download's IP packets.
+pub const DOWNLOAD_BYTES: u16 = 1_400;
+/// Mixed packets for each packet of a download, so that the downloads have a third of the bytes.
+pub const MIXED_PER_DOWNLOAD: f64 = 4.0;
+/// As in `mix.bpf.c`.
+pub const DOWNLOADS_MAX: u32 = 256;
+const ETHERNET_HEADER: u16 = 14;
+/// The IPv6 header is this much longer than that of IPv4.
+const IPV6_EXTRA: u32 = 20;
+
+/// `struct frame` of `mix.bpf.c`.
+pub type Frame = [u8; HEAD + 8];
+
+/// The frames of both streams, in the order in which they are sent.
+pub struct Traffic {
+    pub mixed: Vec<Frame>,
+    /// One for each download.
+    pub downloads: Vec<Frame>,
+}
+
+impl Traffic {
+    pub fn of(bed: &Bed, members: &[Member]) -> Result<Self> {
+        let kinds = MIXED.map(|(direction, bytes)| frames(bed, members, direction, bytes));
+        let kinds = kinds.into_iter().collect::<Result<Vec<_>>>()?;
+        // Consecutive packets differ in both subscriber and kind.
+        let turns = (0..MIXED.len()).flat_map(|round| (0..members.len()).map(move |member| (round, member)));
+        let mixed = turns.map(|(round, member)| kinds[(round + member) % MIXED.len()][member]);
+        Ok(Self {
+            mixed: mixed.collect(),
+            downloads: frames(bed, &members[..DOWNLOADS_MAX as usize], Down, DOWNLOAD_BYTES)?,
+        })
+    }
+}
+
+/// Builds one frame per session.
+fn frames(bed: &Bed, members: &[Member], direction: Direction, octets: u16) -> Result<Vec<Frame>> {
+    let load = Load {
+        direction,
+        octets,
+        members,
+    };
+    let (is_downstream, tunnel) = match direction {
+        Up => (0_u16, (HEADERS + ENCAPSULATION) as u16),
+        Down => (1, 0),
+    };
+    let frames = load
+        .sessions(bed)?
+        .into_iter()
+        .zip(members)
+        .map(|(session, member)| {
+            let packet = ETHERNET_HEADER + tunnel;
+            let payload =
+                u32::from(packet) + HEADERS as u32 + u32::from(member.address.is_ipv6()) * IPV6_EXTRA;
+            let fields = [
+                &session[..HEAD],
+                &(packet + octets).to_ne_bytes(),
+                &is_downstream.to_ne_bytes(),
+                &payload.to_ne_bytes(),
+            ];
+            fields.concat().try_into().expect("the fields fill a frame")
+        });
+    Ok(frames.collect())
+}
+
+#[test]
+fn the_downloads_have_a_third_of_the_bytes() {
+    let mean = f64::from(MIXED.iter().map(|(_, bytes)| bytes).sum::<u16>()) / MIXED.len() as f64;
+    let share = f64::from(DOWNLOAD_BYTES) / (f64::from(DOWNLOAD_BYTES) + MIXED_PER_DOWNLOAD * mean);
+    assert!((0.33..0.34).contains(&share), "{share}");
+}

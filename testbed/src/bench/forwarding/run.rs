@@ -1,0 +1,314 @@
+//! Main loop of the forwarding benchmarks. For each group of cases it builds the topology, validates the
+//! generator and the counters, and measures the servers alternately in several rounds.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::node_config::Settings;
+
+use super::cases::{Cell, L2TPNS_CROWD, Size, Stage, UNREACHED};
+use super::cores::{self, Cores};
+use super::fixture::{RATE, Stand, reading, tcp_reading};
+use super::frame_loop::Threads;
+use super::load_builder::{self, Shape};
+use super::results::{Reading, Results};
+use super::server::{Kind, Server, policy, rules};
+use super::sessions::{Layout, Sessions};
+use super::table::{label, short};
+use super::topology::{Bed, LACS};
+use super::udp::{self, Times};
+use super::{fast_path, next_lns, setup_rate, tcp};
+
+/// Tolerance for one or two ARP packets during a count.
+const STRAYS: u64 = 200;
+/// The first attempt may be disturbed by neighbour resolution.
+const ATTEMPTS: u32 = 4;
+/// Pool setting that gives the sessions IPv6.
+pub const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
+/// Filter rules per session in the cases with filters.
+const RULES: u8 = 8;
+
+/// Parameters of a benchmark run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub program: PathBuf,
+    pub stages: Vec<Stage>,
+    /// Each round measures every server once.
+    pub rounds: usize,
+    pub times: Times,
+    /// Seconds of each TCP transfer.
+    pub tcp_seconds: u64,
+    /// Duration of a latency measurement.
+    pub latency: Duration,
+    /// Datagrams per batch of plain load.
+    pub train: usize,
+    pub servers: Vec<Kind>,
+    /// LACs over which the tunnels are spread.
+    pub lacs: u16,
+}
+
+/// Runs all cases of the plan and prints each result immediately.
+pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
+    let all = cores::allowed()?;
+    let mut results = Results::default();
+    let mut settings = Vec::new();
+    for stage in plan.stages.iter().filter(|stage| !stage.cells.is_empty()) {
+        let cores = Cores::divide(&all, stage.cores);
+        // Child threads and processes inherit this affinity, so only the server runs on the server's cores.
+        cores::pin(&cores.others)?;
+        let bed = Bed::build(1)?;
+        if settings.is_empty() {
+            settings = bed.settings();
+            settings.push(format!(
+                "plain load: individual datagrams on the veth pairs, sent in batches of up to {} if they \
+                 have the same size and destination",
+                plan.train
+            ));
+            settings.iter().for_each(|line| println!("{line}"));
+        }
+        println!(
+            "{}{cores}",
+            if stage.name.is_empty() {
+                String::new()
+            } else {
+                format!("{}: ", stage.name)
+            }
+        );
+        ceilings(plan, stage, &bed, &cores, &mut results)?;
+        let threads = stage.has_wheels().then(|| Threads::pin(&bed, &cores));
+        let threads = threads.transpose()?;
+        if stage.has_ipv6() {
+            bed.enable_ipv6()?;
+        }
+        for round in 1..=plan.rounds {
+            bare_tcp(plan, stage, &bed, &cores, &mut results)?;
+            for kind in in_turn(plan, stage, round) {
+                println!("round {round} of {}: {kind}", plan.rounds);
+                serve(plan, stage, &bed, &cores, threads.as_ref(), kind, &mut results)?;
+            }
+        }
+    }
+    cores::pin(&all)?;
+    Ok((results, settings))
+}
+
+/// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
+/// speed may drift.
+fn in_turn(plan: &Plan, stage: &Stage, round: usize) -> Vec<Kind> {
+    let mut kinds = measured(plan, stage);
+    if !stage.fast.is_empty() {
+        let first = round % kinds.len().max(1);
+        kinds.rotate_left(first);
+    }
+    kinds
+}
+
+/// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
+/// with itself without the feature.
+fn measured(plan: &Plan, stage: &Stage) -> Vec<Kind> {
+    let compared = stage.cells.iter().any(|cell| matches!(cell, Cell::Udp { .. }));
+    let ours = plan.servers.contains(&Kind::Holdfast);
+    if !stage.fast.is_empty() {
+        let is_wanted = |kind: &Kind| match kind {
+            Kind::L2tpns => plan.servers.contains(kind),
+            _ => ours,
+        };
+        return stage.fast.iter().copied().filter(is_wanted).collect();
+    }
+    if stage.forwards {
+        return if ours {
+            vec![Kind::Holdfast, Kind::Forwarding]
+        } else {
+            Vec::new()
+        };
+    }
+    match (stage.rate, ours) {
+        (None, _) => plan.servers.clone(),
+        (Some(_), false) => Vec::new(),
+        (Some(_), true) if compared => vec![Kind::Holdfast, Kind::Rated],
+        (Some(_), true) => vec![Kind::Rated],
+    }
+}
+
+/// Measures the limit of the generator, the veths and the counters, with kernel routing instead of a server.
+fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
+    let mut done = Vec::new();
+    let lacs = bed
+        .lac
+        .enter(|| super::steering::LacSockets::bind(super::topology::lac_address(0).into()))?;
+    let lacs = [lacs.map_err(|source| Error::io("a LAC's sockets", source))?];
+    bed.set_far_offload(false)?;
+    for cell in &stage.cells {
+        let Cell::Udp {
+            direction,
+            sending,
+            size: Size::Octets(octets),
+            ..
+        } = *cell
+        else {
+            continue;
+        };
+        let shape = Shape {
+            direction,
+            sending,
+            size: Size::Octets(octets),
+            train: plan.train,
+        };
+        if done.contains(&shape) {
+            continue;
+        }
+        done.push(shape);
+        let path = load_builder::bare_path(bed, &lacs, shape, &cores.others)?;
+        expect_exact(&path)?;
+        let found = path.search(plan.times)?;
+        let name = format!("ceiling-{direction}-{sending}-{octets}");
+        record(
+            results,
+            &stage.prefixed(&name),
+            Kind::Bare,
+            vec![reading(RATE, found.rate)],
+        );
+    }
+    Ok(())
+}
+
+/// Measures TCP with the bare forwarder instead of a server.
+fn bare_tcp(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
+    for cell in &stage.cells {
+        let Cell::Tcp { direction, flows } = *cell else {
+            continue;
+        };
+        let transfer = tcp::bare(bed, cores, direction, flows, plan.tcp_seconds)?;
+        record(results, &stage.name_of(cell), Kind::Bare, tcp_reading(transfer));
+    }
+    Ok(())
+}
+
+/// Checks the counter: at a low rate, it must count exactly the packets that were sent.
+fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
+    let mut found = String::new();
+    for _ in 0..ATTEMPTS {
+        let before = path.arrivals.read()?;
+        let (sent, _) = path.step(1000.0, Duration::from_millis(100))?;
+        let counted = path.arrivals.read()?.since(before).payload();
+        if (sent.payload..=sent.payload + STRAYS).contains(&counted) {
+            return Ok(());
+        }
+        found = format!("sent {} octets at leisure, counted {counted}", sent.payload);
+    }
+    Err(Error::unmet(found))
+}
+
+/// Runs all cases of a group once on one server.
+fn serve(
+    plan: &Plan,
+    stage: &Stage,
+    bed: &Bed,
+    cores: &Cores,
+    threads: Option<&Threads>,
+    kind: Kind,
+    results: &mut Results,
+) -> Result<()> {
+    if let (Kind::Kernel, Some(threads)) = (kind, threads) {
+        for cell in &stage.cells {
+            if let Cell::Wheel(wheel) = cell {
+                let readings = fast_path::plain(plan, bed, threads, wheel)?;
+                record(results, &stage.name_of(cell), kind, readings);
+            }
+        }
+        return Ok(());
+    }
+    if stage.sessions == 0 {
+        for cell in &stage.cells {
+            if let Some(readings) = setup_rate::setup(plan, bed, cores, kind, cell)? {
+                record(results, &stage.name_of(cell), kind, readings);
+            }
+        }
+        return Ok(());
+    }
+    let started = Instant::now();
+    let next = (kind == Kind::Forwarding).then(|| next_lns::start(bed, &plan.program));
+    let next = next.transpose()?;
+    // XDP can redirect to a veth only if its peer has GRO on.
+    bed.set_far_offload(!stage.fast.is_empty())?;
+    let server = Server::start(kind, bed, cores, settings(stage, kind), &plan.program)?;
+    let sessions = if kind == Kind::L2tpns {
+        stage.sessions.min(L2TPNS_CROWD)
+    } else {
+        stage.sessions
+    };
+    let layout = Layout {
+        lacs: plan.lacs.min(stage.tunnels as u16).clamp(1, LACS),
+        tunnels: stage.tunnels,
+        sessions,
+        ipv6: stage.has_ipv6(),
+        is_v3: kind.is_v3(),
+    };
+    let mut stand = Stand {
+        bed,
+        cores,
+        plan,
+        kind,
+        threads,
+        server,
+        next,
+        sessions: Sessions::prepare(bed, layout)?,
+        overhead: 0,
+        memory: None,
+        rate: stage.rate,
+    };
+    let few = stage.cells.contains(&Cell::Memory).then_some(sessions / 10);
+    let prepared = stand.prepare(sessions, few);
+    prepared.map_err(|error| stand.blame(error))?;
+    println!(
+        "  {sessions} sessions up in {:.1} s",
+        started.elapsed().as_secs_f32()
+    );
+    for cell in &stage.cells {
+        let readings = stand.measure(cell).map_err(|error| stand.blame(error))?;
+        record(results, &stage.name_of(cell), kind, readings);
+    }
+    let lost = stand.sessions.lost()?;
+    if lost > 0 {
+        println!("  {kind} lost {lost} sessions under load");
+    }
+    Ok(())
+}
+
+/// Returns Holdfast's settings for a group.
+fn settings(stage: &Stage, kind: Kind) -> Settings {
+    let sections = match (stage.rate, kind) {
+        (Some(rate), Kind::Rated) => policy(rate),
+        (_, Kind::Forwarding) => next_lns::sections(),
+        (_, Kind::Ruled) => rules(UNREACHED, RULES),
+        _ => String::new(),
+    };
+    let pool = if stage.has_ipv6() { LINK_PREFIXES } else { "" };
+    Settings {
+        shards: stage.cores,
+        pool_lines: pool.to_owned(),
+        sections,
+        lac: if kind.is_v3() {
+            "host_name = \"*\"\nversions = [3]"
+        } else {
+            Settings::default().lac
+        },
+        ..Settings::default()
+    }
+}
+
+/// Prints readings and adds them to `results`.
+fn record(results: &mut Results, cell: &str, kind: Kind, readings: Vec<Reading>) {
+    for Reading { metric, value, note } in &readings {
+        let name = [cell, metric.name].join(" ");
+        let note = note.as_ref().map_or(String::new(), |note| format!(" ({note})"));
+        println!(
+            "  {} {kind}: {} {}{note}",
+            name.trim_end(),
+            short(*value),
+            label(metric.unit)
+        );
+    }
+    results.add(cell, kind, readings);
+}

@@ -1,0 +1,183 @@
+//! Sets up the sessions that carry the benchmark load. The simulator dials them, and the load uses the same
+//! addresses and ports.
+
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{CallIds, Command, Plan, Simulator};
+use holdfast_lab::node_config::USER;
+
+use super::steering::LacSockets;
+use super::topology::{Bed, CORE, SERVER, lac_address};
+
+/// How long the sessions may take to come up.
+const DIAL_LIMIT: Duration = Duration::from_secs(120);
+/// Maximum dial attempts per session.
+const ATTEMPTS: u32 = 5;
+/// Calls in progress at the same time.
+const CONCURRENCY: u32 = 200;
+/// At most this many ping replies are required to confirm forwarding.
+const ENOUGH: usize = 1000;
+/// How long the pings may take to be answered.
+const PING_LIMIT: Duration = Duration::from_secs(10);
+
+/// The number and type of LACs, tunnels and sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Layout {
+    pub lacs: u16,
+    pub tunnels: u32,
+    pub sessions: u32,
+    /// Whether the sessions also negotiate IPv6.
+    pub ipv6: bool,
+    /// Whether the tunnels use L2TPv3 over UDP.
+    pub is_v3: bool,
+}
+
+/// One session that is up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Subscriber {
+    pub ids: CallIds,
+    pub address: Ipv4Addr,
+}
+
+/// The established sessions and the simulator that keeps them alive.
+#[derive(Debug)]
+pub struct Sessions {
+    pub simulator: Simulator,
+    /// One entry per LAC.
+    pub sockets: Vec<LacSockets>,
+    /// Sorted by subscriber number.
+    pub subscribers: Vec<Subscriber>,
+    tunnels: u32,
+}
+
+impl Sessions {
+    /// Starts a simulator in the LAC namespace, without dialling.
+    pub fn prepare(bed: &Bed, layout: Layout) -> Result<Self> {
+        Self::prepare_as(bed, layout, USER)
+    }
+
+    /// Like [`Self::prepare`], with a user name in which `%` is replaced by the subscriber's number.
+    pub fn prepare_as(bed: &Bed, layout: Layout, user: &str) -> Result<Self> {
+        let bound = bed.lac.enter(|| {
+            (0..layout.lacs)
+                .map(|lac| LacSockets::bind(lac_address(lac).into()))
+                .collect::<std::io::Result<Vec<_>>>()
+        })?;
+        let sockets = bound.map_err(|source| Error::io("the LACs' sockets", source))?;
+        let theirs = sockets
+            .iter()
+            .map(|lac| lac.simulator.try_clone())
+            .collect::<std::io::Result<Vec<UdpSocket>>>()
+            .map_err(|source| Error::io("the LACs' sockets", source))?;
+        let plan = Plan {
+            target: SERVER.into(),
+            lacs: layout.lacs,
+            tunnels: layout.tunnels,
+            sessions: layout.sessions,
+            ipv6: layout.ipv6,
+            l2tpv3: layout.is_v3.then_some(holdfast_lab::caller::v3::Transport::Udp),
+            user: user.into(),
+            password: USER.into(),
+            ..Plan::default()
+        };
+        Ok(Self {
+            simulator: Simulator::start_thread_on(&plan, theirs).map_err(Error::unmet)?,
+            sockets,
+            subscribers: Vec::new(),
+            tunnels: layout.tunnels.min(layout.sessions),
+        })
+    }
+
+    /// Opens the tunnels one at a time. While a tunnel is being set up, l2tpns treats another SCCRQ from the
+    /// same address and port as a retransmission.
+    pub fn open_tunnels(&mut self) -> Result<()> {
+        self.call(self.tunnels, 1)
+    }
+
+    /// Dials until `sessions` sessions are up, and fetches their IDs and addresses.
+    pub fn dial(&mut self, sessions: u32) -> Result<()> {
+        self.call(sessions, CONCURRENCY)?;
+        self.learn()
+    }
+
+    /// Dials until `sessions` sessions are up, redialling failed calls.
+    fn call(&mut self, sessions: u32, concurrency: u32) -> Result<()> {
+        let all = u64::from(sessions);
+        let mut report = self.simulator.report().map_err(Error::unmet)?;
+        for _ in 0..ATTEMPTS {
+            let missing = all.saturating_sub(report.sessions_open);
+            if missing == 0 {
+                return Ok(());
+            }
+            let asked = report.sessions_asked + missing;
+            let missing = u32::try_from(missing).expect("no more than all");
+            self.simulator
+                .dial(missing, Some(concurrency))
+                .map_err(Error::unmet)?;
+            let settled = self
+                .simulator
+                .wait_until("the end of the set-ups", DIAL_LIMIT, |report| {
+                    report.sessions_asked == asked && report.sessions_pending == 0
+                });
+            report = settled.map_err(Error::unmet)?;
+        }
+        expect_that(report.sessions_open == all, || {
+            format!(
+                "{} of {sessions} sessions came up: {:?}",
+                report.sessions_open, report.failures
+            )
+        })
+    }
+
+    /// Fetches the established sessions from the simulator.
+    fn learn(&mut self) -> Result<()> {
+        let lines = self.simulator.sessions().map_err(Error::unmet)?;
+        self.subscribers = lines
+            .iter()
+            .filter_map(|line| {
+                Some(Subscriber {
+                    ids: line.ids?,
+                    address: line.address?,
+                })
+            })
+            .collect();
+        Ok(())
+    }
+
+    /// Checks that the server forwards in both directions, by pinging the core host from the sessions.
+    pub fn expect_forwarding(&mut self) -> Result<()> {
+        let ping = |interval_ms| Command::Ping {
+            interval_ms,
+            host: Some(CORE),
+            fast_sessions: 0,
+            fast_interval_us: 0,
+        };
+        let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
+        self.simulator.ask(&ping(1000)).map_err(Error::unmet)?;
+        // Some pings are lost when very many sessions ping at once.
+        let all = self.subscribers.len().min(ENOUGH) as u64;
+        let answered = self
+            .simulator
+            .wait_until("answers from the core", PING_LIMIT, |report| {
+                report.pings_answered >= before + all
+            });
+        self.simulator.ask(&ping(0)).map_err(Error::unmet)?;
+        answered.map(drop).map_err(Error::unmet)
+    }
+
+    /// Sessions that were lost under the load.
+    pub fn lost(&mut self) -> Result<u64> {
+        let report = self.simulator.report().map_err(Error::unmet)?;
+        Ok(report.sessions_lost)
+    }
+
+    /// The first `count` subscribers whose call goes through one of the first `lacs` LACs.
+    pub fn some(&self, lacs: u16, count: usize) -> Vec<Subscriber> {
+        let subscribers = self.subscribers.iter();
+        let of_lacs = subscribers.filter(|subscriber| subscriber.ids.lac < lacs);
+        of_lacs.take(count).copied().collect()
+    }
+}

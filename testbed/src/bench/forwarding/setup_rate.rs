@@ -1,0 +1,119 @@
+//! The setup rate of a freshly started server.
+
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::load_generator::{Command, Report, Simulator};
+use holdfast_lab::node_config::{Settings, USER};
+
+use super::cases::Cell;
+use super::cores::Cores;
+use super::cpu;
+use super::fixture::{CALLS, lower, reading};
+use super::results::Reading;
+use super::run::Plan;
+use super::server::{Kind, Server};
+use super::sessions::{Layout, Sessions};
+use super::topology::{Bed, FIRST_SUBSCRIBER, LACS};
+use crate::bench::radius::Radius;
+
+/// Sessions set up per measurement.
+const SESSIONS: u32 = 10_000;
+/// Calls in progress at the same time.
+const CONCURRENCY: u32 = 400;
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(2);
+
+/// Measures a setup rate case. Returns `None` for any other case.
+pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> Result<Option<Vec<Reading>>> {
+    let Cell::Setup { tunnels, radius } = *cell else {
+        return Ok(None);
+    };
+    let user = if radius { "line%@isp.example" } else { USER };
+    // l2tpns starts the same RADIUS server itself.
+    let radius = (radius && kind == Kind::Holdfast).then(|| Radius::start_in(&bed.server, FIRST_SUBSCRIBER));
+    let radius = radius.transpose()?;
+    let sections = radius.as_ref().map(Radius::section).unwrap_or_default();
+    let settings = Settings {
+        shards: cores.server.len(),
+        sections,
+        ..Settings::default()
+    };
+    let server = Server::start(kind, bed, cores, settings, &plan.program)?;
+    let layout = Layout {
+        is_v3: false,
+        lacs: u16::try_from(tunnels).unwrap_or(LACS).min(LACS),
+        tunnels,
+        sessions: tunnels + SESSIONS,
+        ipv6: false,
+    };
+    let mut sessions = Sessions::prepare_as(bed, layout, user)?;
+    sessions.open_tunnels()?;
+    let radius = match &server {
+        Server::L2tpns(server) => Some(&server.radius),
+        Server::Holdfast(_) => radius.as_ref(),
+    };
+    let readings = measure(&mut sessions.simulator, tunnels, &server, radius, cores)?;
+    Ok(Some(readings))
+}
+
+/// Measures from the first ICRQ to the last accounting Start, or without RADIUS to the last open session. `open` sessions exist already.
+fn measure(
+    simulator: &mut Simulator,
+    open: u32,
+    server: &Server,
+    radius: Option<&Radius>,
+    cores: &Cores,
+) -> Result<Vec<Reading>> {
+    let wait_for_starts = |count: u32| {
+        let deadline = Instant::now() + PATIENCE;
+        while let Some(starts) = radius
+            .map(Radius::starts)
+            .filter(|starts| *starts < count as usize)
+        {
+            expect_that(Instant::now() < deadline, || {
+                format!("{starts} of {count} accounting Starts have arrived")
+            })?;
+            std::thread::sleep(POLL);
+        }
+        Ok::<_, Error>(Instant::now())
+    };
+    wait_for_starts(open)?;
+    simulator.ask(&Command::ResetMeasurements).map_err(Error::unmet)?;
+    let (ran, others) = (cpu::ran(server.pid())?, cpu::Cores::now(&cores.others)?);
+    let begun = Instant::now();
+    simulator
+        .dial(SESSIONS, Some(CONCURRENCY))
+        .map_err(Error::unmet)?;
+    let accounted = wait_for_starts(open + SESSIONS)?;
+    let all_open = |report: &Report| report.sessions_open == u64::from(open + SESSIONS);
+    let report = simulator
+        .wait_until("the end of the setup", PATIENCE, all_open)
+        .map_err(Error::unmet)?;
+    let ran = cpu::ran(server.pid())?.saturating_sub(ran);
+    let others = cpu::Cores::now(&cores.others)?.busy_since(others);
+    let silent = simulator.check(PATIENCE).map_err(Error::unmet)?.sessions_silent();
+    expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
+
+    let note = match (server, radius) {
+        (Server::Holdfast(_), None) => "local users, Raft log synced to disk",
+        (Server::Holdfast(_), Some(_)) => "RADIUS on loopback, Raft log synced to disk",
+        (Server::L2tpns(_), _) => "RADIUS on loopback, no state written to disk",
+    };
+    let rate = match radius {
+        Some(_) => f64::from(SESSIONS) / (accounted - begun).as_secs_f64(),
+        None => report.setup_rate,
+    };
+    Ok(vec![
+        Reading {
+            note: Some(note.into()),
+            ..reading(CALLS, rate)
+        },
+        reading(
+            lower("cpu", "µs/session"),
+            ran.as_micros() as f64 / f64::from(SESSIONS),
+        ),
+        reading(lower("other-cores", "% busy"), others),
+    ])
+}

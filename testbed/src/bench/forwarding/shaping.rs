@@ -1,0 +1,313 @@
+//! `bench --shaping`: how a transfer at the rate limit affects the same subscriber's voice calls.
+//!
+//! The kernel's TCP and 16 thin flows share one session, over a line with a round-trip time of 20 ms.
+
+mod cake;
+mod line;
+mod voice_flows;
+
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use std::{fmt, thread};
+
+use holdfast_host::command::run;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::process::ProcessGroup;
+use nix::sys::socket::{setsockopt, sockopt};
+use serde::Serialize;
+use tun_rs::DeviceBuilder;
+
+use self::line::Line;
+use self::voice_flows::Calls;
+use super::cases::Direction;
+use super::cores::{self, Cores};
+use super::packet::data_header;
+use super::server::{self, Kind, Server};
+use super::sessions::{Layout, Sessions};
+use super::tcp;
+use super::topology::{Bed, PROBED};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const DEVICE: &str = "line0";
+/// With this MTU, TCP goodput is at most 96.5 % of the rate limit.
+const MTU: u16 = 1_492;
+/// The start of a transfer. Only the cases with a DSLAM report results from this period.
+const WARM_UP: Duration = Duration::from_secs(2);
+const MEASURED: Duration = Duration::from_secs(10);
+/// How long the voice calls are measured on the idle line before each transfer.
+const IDLE: Duration = Duration::from_millis(500);
+
+/// The mechanism that enforces the rate limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shaper {
+    Fast,
+    Slow,
+    Cake,
+    /// The fast path with `rate_mode = "police"`.
+    Police,
+    /// An aggregate with only this session, on the fast path. The session has a high weight, so the aggregate
+    /// must converge on the right rate per unit of weight.
+    Aggregate,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    shaper: Shaper,
+    /// In Mbit/s, in both directions.
+    rate: u32,
+    direction: Direction,
+    flows: u32,
+    congestion_control: &'static str,
+    has_ecn: bool,
+    /// Whether the line syncs only 2.5 % above the rate limit, behind a FIFO.
+    has_dslam: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    case: String,
+    /// TCP goodput in percent of the rate limit minus the voice traffic.
+    goodput_percent: f64,
+    retransmissions: u64,
+    /// Median round-trip time of the voice calls, minus their median on the idle line.
+    added_median_ms: f64,
+    added_p99_ms: f64,
+    call_loss_percent: f64,
+}
+
+/// Result of [`shaping`].
+#[derive(Debug, Serialize)]
+pub struct ShapingResult {
+    rows: Vec<Row>,
+}
+
+/// Measures the cases whose name contains one of the comma-separated patterns.
+pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
+    let is_wanted = |case: &Case| {
+        patterns
+            .split(',')
+            .any(|pattern| case.to_string().contains(pattern))
+    };
+    let cases = Vec::from_iter(cases().into_iter().filter(is_wanted));
+    if cases.is_empty() {
+        return Err(
+            format!("no case matches \"{patterns}\"; a name looks like fast/10M-down-8-cubic").into(),
+        );
+    }
+    let cores = Cores::divide(&cores::allowed()?, 1);
+    cores::pin(&cores.others)?;
+    let mut rows = Vec::new();
+    for cases in cases.chunk_by(|one, next| (one.shaper, one.rate) == (next.shaper, next.rate)) {
+        rows.extend(measure_all(program, &cores, cases)?);
+    }
+    Ok(ShapingResult { rows })
+}
+
+fn cases() -> Vec<Case> {
+    let mut cases = Vec::new();
+    for (shaper, rate) in [
+        (Shaper::Cake, 10),
+        (Shaper::Slow, 10),
+        (Shaper::Fast, 10),
+        (Shaper::Fast, 50),
+        (Shaper::Fast, 200),
+        (Shaper::Police, 10),
+        (Shaper::Police, 50),
+        (Shaper::Police, 200),
+        (Shaper::Aggregate, 50),
+    ] {
+        for direction in [Direction::Down, Direction::Up] {
+            let case = |flows, congestion_control| Case {
+                shaper,
+                rate,
+                direction,
+                flows,
+                congestion_control,
+                has_ecn: false,
+                has_dslam: false,
+            };
+            cases.extend(
+                [1, 8, 32]
+                    .into_iter()
+                    .flat_map(|flows| [case(flows, "cubic"), case(flows, "bbr")]),
+            );
+            if rate == 50 {
+                cases.push(Case {
+                    has_ecn: true,
+                    ..case(8, "cubic")
+                });
+                cases.extend((direction == Direction::Down).then_some(Case {
+                    has_dslam: true,
+                    ..case(8, "cubic")
+                }));
+            }
+        }
+    }
+    cases
+}
+
+/// Measures cases with the same shaper and rate on one session.
+fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>> {
+    let (Case { shaper, rate, .. }, bed, folder) = (cases[0], Bed::build(1)?, tempfile::tempdir()?);
+    // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
+    for namespace in [&bed.lac, &bed.core] {
+        namespace.offload("eth0", "tx off tso off gso off gro on")?;
+    }
+    let settings = Settings {
+        shards: 1,
+        sections: match shaper {
+            Shaper::Cake => String::new(),
+            Shaper::Fast | Shaper::Slow => server::policy(rate),
+            Shaper::Police => server::policy(rate) + "rate_mode = 'police'\n",
+            Shaper::Aggregate => {
+                format!(
+                    "policy = 'heavy'\n[[policy]]\nname = 'heavy'\nweight = 8\n[[aggregate]]\nname = 'all'\nrate_up = '{rate}M'\nrate_down = '{rate}M'\n"
+                )
+            }
+        },
+        ..Settings::default()
+    };
+    let kind = if matches!(shaper, Shaper::Fast | Shaper::Police | Shaper::Aggregate) {
+        Kind::Fast
+    } else {
+        Kind::Holdfast
+    };
+    let server = Server::start(kind, &bed, cores, settings, program)?;
+    let layout = Layout {
+        lacs: 1,
+        tunnels: 1,
+        sessions: 1,
+        ipv6: false,
+        is_v3: false,
+    };
+    let mut sessions = Sessions::prepare(&bed, layout)?;
+    sessions.dial(1)?;
+    sessions.expect_forwarding()?;
+    let _guest = (shaper == Shaper::Cake)
+        .then(|| cake::start(&bed, rate, folder.path()))
+        .transpose()?;
+    let rows = measure_on_line(&bed, &sessions, cases)?;
+    // Fails if the fast path is configured but not running.
+    if kind == Kind::Fast {
+        super::fast_path::by_kernel(&server)?;
+    }
+    Ok(rows)
+}
+
+fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec<Row>> {
+    let (subscriber, lac) = (sessions.subscribers[0], &sessions.sockets[0]);
+    let device = bed
+        .lac
+        .enter(|| DeviceBuilder::new().name(DEVICE).mtu(MTU).build_sync())??;
+    device.set_nonblocking(true)?;
+    lac.receive_load()?;
+    setsockopt(&lac.load, sockopt::UdpGroSegment, &false)?;
+    bed.lac
+        .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
+    bed.lac.ip(&format!("link set {DEVICE} txqueuelen 5000 up"))?;
+    bed.lac.ip(&format!(
+        "route add {PROBED} dev {DEVICE} src {}",
+        subscriber.address
+    ))?;
+    let one = |case: &Case| {
+        let line = Line {
+            device: &device,
+            socket: &lac.load,
+            header: data_header(&subscriber.ids),
+            sync: case.has_dslam.then(|| u64::from(case.rate) * 1_025_000),
+        };
+        let (stop, calls) = (AtomicBool::new(false), Calls::open(bed, subscriber.address)?);
+        thread::scope(|scope| {
+            let line = scope.spawn(|| line.run(&stop));
+            let row = measure(bed, &calls, case);
+            stop.store(true, Relaxed);
+            line.join().expect("the line does not panic")?;
+            row
+        })
+    };
+    cases.iter().map(one).collect()
+}
+
+fn measure(bed: &Bed, calls: &Calls, case: &Case) -> Result<Row> {
+    // Otherwise TCP would start with what it learned in the previous case.
+    for namespace in [&bed.lac, &bed.core] {
+        namespace.sysctl("ipv4/tcp_no_metrics_save", 1)?;
+        namespace.sysctl("ipv4/tcp_ecn", case.has_ecn.into())?;
+    }
+    // The transfer shares a core with the line and the calls, whose timing it must not disturb.
+    let mut server = bed.core.command("nice");
+    server.args(["-n", "19", "iperf3", "--server", "--one-off"]);
+    let _server = ProcessGroup::spawn(server.stdin(Stdio::null()).stdout(Stdio::null()))?;
+    let idle = calls.measure(IDLE)?.percentile(50);
+    let mut client = bed.lac.command("nice");
+    let (warm_up, seconds) = (WARM_UP.as_secs(), MEASURED.as_secs());
+    let Case {
+        flows,
+        congestion_control,
+        ..
+    } = case;
+    let arguments = format!(
+        "-n 19 timeout 60 iperf3 -J -c {PROBED} -O {warm_up} -t {seconds} -P {flows} -C {congestion_control}"
+    );
+    client
+        .args(arguments.split(' '))
+        .args((case.direction == Direction::Down).then_some("--reverse"));
+    let (report, replies) = thread::scope(|scope| {
+        let transfer = scope.spawn(|| run(&mut client));
+        let start = calls.measure(WARM_UP);
+        let replies = calls.measure(MEASURED);
+        (
+            transfer.join().expect("no panic"),
+            if case.has_dslam { start } else { replies },
+        )
+    });
+    let (end, replies) = (tcp::Report::parse(&report?)?.end, replies?);
+    Ok(Row {
+        case: case.to_string(),
+        goodput_percent: 100.0 * end.sum_received.bits_per_second
+            / (f64::from(case.rate) * 1e6 - voice_flows::RATE),
+        retransmissions: end.sum_sent.retransmits,
+        added_median_ms: replies.percentile(50) - idle,
+        added_p99_ms: replies.percentile(99) - idle,
+        call_loss_percent: replies.loss_percent(),
+    })
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shaper = format!("{:?}", self.shaper).to_lowercase();
+        write!(
+            f,
+            "{shaper}/{}M-{}-{}-{}",
+            self.rate, self.direction, self.flows, self.congestion_control
+        )?;
+        f.write_str(if self.has_ecn { "-ecn" } else { "" })?;
+        f.write_str(if self.has_dslam { "-dslam" } else { "" })
+    }
+}
+
+impl fmt::Display for ShapingResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:<30}  goodput  retransmitted  calls: added median        p99     loss",
+            "shaping"
+        )?;
+        self.rows.iter().try_for_each(|row| {
+            write!(
+                f,
+                "\n{:<30} {:>6.1} % {:>14} {:>17.1} ms {:>7.1} ms {:>6.2} %",
+                row.case,
+                row.goodput_percent,
+                row.retransmissions,
+                row.added_median_ms,
+                row.added_p99_ms,
+                row.call_loss_percent
+            )
+        })
+    }
+}

@@ -1,0 +1,112 @@
+//! Measures the highest UDP packet rate with tolerable loss, and the CPU time per packet.
+
+use std::time::{Duration, Instant};
+
+use holdfast_host::Result;
+
+use super::counter::{Arrived, Counter};
+use super::cpu::Used;
+use super::load::{Load, Sent};
+use super::rate_search::{Found, Search, Step};
+
+/// Packets that arrive later than this after the last send count as lost, so that a large buffer does not
+/// look like a fast server.
+const GRACE: Duration = Duration::from_millis(10);
+/// How often the receive counter is read while the queues drain.
+const REST: Duration = Duration::from_millis(15);
+const REST_LIMIT: Duration = Duration::from_secs(3);
+
+/// Durations of the measurement phases.
+#[derive(Clone, Copy, Debug)]
+pub struct Times {
+    pub step: Duration,
+    /// Duration of the final run at the rate found, which measures the CPU time per packet.
+    pub steady: Duration,
+}
+
+/// A load in one direction, and the counter at its destination.
+#[derive(Debug)]
+pub struct Path<'a> {
+    pub load: Load,
+    pub arrivals: &'a Counter,
+    /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
+    pub growth: i64,
+    /// The generator's cores.
+    pub places: &'a [usize],
+}
+
+/// Result of a UDP case.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct UdpResult {
+    pub found: Found,
+    /// The server's user CPU time per packet at the rate found. `system_ns` is its kernel time, and
+    /// `machine_ns` covers the whole machine except the generator's busy-waiting.
+    pub user_ns: f64,
+    pub system_ns: f64,
+    pub machine_ns: f64,
+}
+
+impl Path<'_> {
+    /// Sends the load at one rate. Returns the send totals and the loss.
+    pub fn step(&self, rate: f64, time: Duration) -> Result<(Sent, Step)> {
+        let before = self.arrivals.read()?;
+        let sent = self.load.run(self.places, rate, time)?;
+        std::thread::sleep(GRACE);
+        let arrived = self.arrivals.read()?.since(before);
+        let expected = sent.payload as i64 + self.growth * sent.datagrams as i64;
+        let loss = 1.0 - arrived.payload() as f64 / expected.max(1) as f64;
+        self.rest()?;
+        let offered = sent.datagrams as f64 / sent.seconds;
+        Ok((
+            sent,
+            Step {
+                offered,
+                loss: loss.max(0.0),
+            },
+        ))
+    }
+
+    /// Waits until packets stop arriving.
+    fn rest(&self) -> Result<Arrived> {
+        let deadline = Instant::now() + REST_LIMIT;
+        let mut last = self.arrivals.read()?;
+        loop {
+            std::thread::sleep(REST);
+            let now = self.arrivals.read()?;
+            // Ignore occasional control messages.
+            if now.packets - last.packets <= 2 || Instant::now() > deadline {
+                return Ok(now);
+            }
+            last = now;
+        }
+    }
+
+    /// Searches for the highest rate with tolerable loss.
+    pub fn search(&self, times: Times) -> Result<Found> {
+        // The first step resolves neighbours and warms caches. The throughput under overload gives the search
+        // its starting point.
+        self.step(1000.0, times.step / 4)?;
+        let (_, overload) = self.step(f64::INFINITY, times.step)?;
+        let mut search = Search::new(overload.offered * (1.0 - overload.loss) * 0.8);
+        while let Some(rate) = search.poll_rate() {
+            let (_, step) = self.step(rate, times.step)?;
+            search.handle_step(step);
+        }
+        Ok(search.found())
+    }
+
+    /// Searches for the highest rate, then measures the CPU time per packet at that rate.
+    pub fn measure(&self, server: u32, times: Times) -> Result<UdpResult> {
+        let found = self.search(times)?;
+        let before = Used::now(server)?;
+        let (sent, _) = self.step(found.rate.max(1000.0), times.steady)?;
+        let used = Used::now(server)?.since(before);
+        let a_packet = |seconds: f64| seconds * 1e9 / sent.datagrams.max(1) as f64;
+        Ok(UdpResult {
+            found,
+            user_ns: a_packet(used.user),
+            system_ns: a_packet(used.system),
+            machine_ns: a_packet((used.machine - sent.user_seconds).max(0.0)),
+        })
+    }
+}

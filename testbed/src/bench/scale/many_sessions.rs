@@ -1,0 +1,217 @@
+//! `bench --scale`: memory and CPU cost of many sessions, and the duration of queries, a failover and a
+//! restart at that scale.
+
+use std::time::{Duration, Instant};
+
+use holdfast_lab::cluster::{CORE, Node};
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::load_generator::Command;
+
+use super::{PATIENCE, Result, Run, ScaleResult, WEB_PORT, longest};
+use crate::bench::Setting;
+use crate::bench::forwarding::cpu;
+
+const SESSIONS_PER_TUNNEL: u32 = 250;
+/// Wait for accounting and snapshots to catch up, and also the duration of the idle CPU measurement. It spans
+/// one write of the traffic counters.
+const REST: Duration = Duration::from_secs(22);
+const IDLE_SAMPLES: u32 = 9;
+/// How long the subscribers are watched after a kill, and before it for comparison.
+const WATCH: Duration = Duration::from_secs(4);
+const PINGS_PER_MS: u64 = 10;
+const QUERY_ROUNDS: usize = 3;
+const USER: &str = "fixed777@isp.example";
+
+/// Memory and cumulative CPU time of all nodes together.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    memory_bytes: u64,
+    map_bytes: u64,
+    cpu: Duration,
+}
+
+pub fn hold(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+    let tunnels = (sessions / SESSIONS_PER_TUNNEL).max(setting.tunnels);
+    let mut run = Run::start(setting, (sessions, tunnels), sessions, has_blocks)?;
+    run.fill(setting.concurrency)?;
+    run.time_queries()?;
+    run.kill(run.stage.leader()?, "leader killed")?;
+    // The former leader has no groups now, so the busiest node has half of all sessions.
+    run.kill(run.stage.owner()?, "busiest node killed")?;
+    run.finish()
+}
+
+impl Run {
+    fn fill(&mut self, concurrency: u32) -> Result<()> {
+        let (sessions, empty) = (self.result.sessions, self.usage()?);
+        self.crowd.dial(sessions, Some(concurrency))?;
+        let report = self
+            .crowd
+            .wait_until("the end of the setup", PATIENCE, |report| {
+                report.calls_to_place + report.sessions_pending == 0
+            })?;
+        self.expect_none(
+            report.sessions_failed,
+            &format!("calls failed: {:?}", report.failures),
+        );
+        self.note("setup", report.setup_rate, "sessions/s");
+        let cpu = self.usage()?.cpu.saturating_sub(empty.cpu);
+        let each = |total: f64| total / 3.0 / f64::from(sessions);
+        self.note(
+            "CPU time of the setup, per session and node",
+            each(cpu.as_micros() as f64),
+            "µs",
+        );
+        self.ping_all()?;
+        std::thread::sleep(REST);
+        let (idle, full) = self.idle_usage()?;
+        self.note("idle CPU per node", 100.0 * idle / 3.0, "% of a core");
+        for (name, before, after) in [
+            ("daemon", empty.memory_bytes, full.memory_bytes),
+            ("BPF maps", empty.map_bytes, full.map_bytes),
+        ] {
+            self.note(
+                format!("{name}: memory per node without sessions"),
+                ((before / 3) >> 20) as f64,
+                "MiB",
+            );
+            self.note(
+                format!("{name}: memory per session and node"),
+                each(after.saturating_sub(before) as f64) / 1024.0,
+                "KiB",
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes' CPU use in cores, and the sample with the median memory. The median hides the brief
+    /// peak while the traffic counters are written.
+    fn idle_usage(&self) -> Result<(f64, Usage)> {
+        let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
+        for _ in 0..IDLE_SAMPLES {
+            std::thread::sleep(REST / IDLE_SAMPLES);
+            samples.push(self.usage()?);
+        }
+        let cpu = samples.last().map_or(first.cpu, |last| last.cpu) - first.cpu;
+        samples.sort_by_key(|usage| usage.memory_bytes);
+        Ok((cpu.div_duration_f64(begun.elapsed()), samples[samples.len() / 2]))
+    }
+
+    /// Shows that the core reaches the fixed addresses, and gives every session counters to store and report.
+    fn ping_all(&mut self) -> Result<()> {
+        let all = u64::from(self.result.sessions);
+        let ping = |interval_ms| Command::Ping {
+            interval_ms,
+            host: Some(CORE),
+            fast_sessions: 0,
+            fast_interval_us: 0,
+        };
+        self.crowd.ask(&ping(all / PINGS_PER_MS))?;
+        self.crowd
+            .wait_until("a ping of each session", PATIENCE, |report| {
+                report.pings_sent >= all
+            })?;
+        self.crowd.ask(&ping(0))?;
+        std::thread::sleep(Duration::from_secs(1));
+        let report = self.crowd.report()?;
+        self.note(
+            "pings to the core that were answered",
+            100.0 * report.pings_answered as f64 / report.pings_sent as f64,
+            "%",
+        );
+        Ok(())
+    }
+
+    fn usage(&self) -> Result<Usage> {
+        let mut usage = Usage::default();
+        for pid in self.stage.bed.nodes.values().filter_map(Node::pid) {
+            usage.memory_bytes += Memory::of(pid)?.pss;
+            usage.map_bytes += map_bytes(pid)?;
+            usage.cpu += cpu::ran(pid)?;
+        }
+        Ok(usage)
+    }
+
+    fn time_queries(&mut self) -> Result<()> {
+        for command in [&["sessions", "--find", USER][..], &["why", USER], &["status"]] {
+            self.time(&command.join(" "), |node| Ok(node.ask(command).map(drop)?))?;
+        }
+        let (search, line) = (format!("/search?q={USER}"), format!("/line?who={USER}"));
+        let pages = ["/", &search, "/search?q=isp.example", &line, "/lacs"].map(|page| (WEB_PORT, page));
+        let authorization = format!("Bearer {}", self.token);
+        for (port, page) in [(9701, "/metrics")].into_iter().chain(pages) {
+            let get = || {
+                let agent =
+                    ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());
+                let request = agent.get(format!("http://127.0.0.1:{port}{page}"));
+                request
+                    .header("Authorization", &authorization)
+                    .call()?
+                    .into_body()
+                    .read_to_vec()
+            };
+            self.time(&format!("GET {page}"), |node| {
+                Ok(node.namespace.enter(get)?.map(drop)?)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn time(&mut self, name: &str, query: impl Fn(&Node) -> Result<()>) -> Result<()> {
+        let mut times = Vec::new();
+        for node in self.stage.bed.nodes.values().cycle().take(QUERY_ROUNDS) {
+            let begun = Instant::now();
+            self.result
+                .violations
+                .extend(query(node).err().map(|error| format!("{name}: {error}")));
+            times.push(begun.elapsed().as_secs_f64() * 1e3);
+        }
+        self.note(format!("{name}, longest of {QUERY_ROUNDS}"), longest(times), "ms");
+        Ok(())
+    }
+
+    fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
+        let logs = self.stage.bed.log_ends();
+        self.stage.begin()?;
+        self.stage.simulator.ask(&Command::Mark)?;
+        let before = self.observe(WATCH)?;
+        self.note(
+            format!("{event}: longest data gap before"),
+            longest(before.fast_gaps_ms),
+            "ms",
+        );
+        self.stage.simulator.ask(&Command::Mark)?;
+        self.stage.bed.node(victim)?.kill()?;
+        let after = self.observe(WATCH)?;
+        self.note(
+            format!("{event}: longest data gap"),
+            longest(after.fast_gaps_ms),
+            "ms",
+        );
+        self.note(
+            format!("{event}: longest control gap"),
+            longest(after.control_gaps_ms.into_iter().flatten()),
+            "ms",
+        );
+        self.stop_pings()?;
+        self.bring_back(victim, event)?;
+        // The kernel frees the killed process's maps a moment later.
+        std::thread::sleep(WATCH);
+        self.expect_no_withdrawal(logs, event);
+        Ok(())
+    }
+}
+
+/// The kernel memory of a process's BPF maps.
+fn map_bytes(pid: u32) -> Result<u64> {
+    let mut maps = std::collections::BTreeMap::new();
+    for entry in std::fs::read_dir(format!("/proc/{pid}/fdinfo"))?.flatten() {
+        let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
+        let field = |name| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok())
+        };
+        maps.extend(field("map_id:").zip(field("memlock:")));
+    }
+    Ok(maps.values().sum())
+}

@@ -1,0 +1,234 @@
+//! `bench --hold`: memory per session, and whether a node is slower after it has held and released many
+//! sessions.
+
+use std::fmt;
+use std::time::Duration;
+
+use holdfast_lab::daemon::Memory;
+use holdfast_lab::load_generator::Simulator;
+use holdfast_lab::node_config::NodeUnderTest;
+use serde::Serialize;
+
+use super::forwarding::cpu::Used;
+use super::setup::{self, SetupResult};
+use super::{Setting, open_tunnels, release, start};
+use crate::restart::Error;
+
+/// Number of sessions at the first memory measurement.
+pub(super) const FEW: u32 = 10_000;
+/// Timeout for all sessions to come up.
+const PATIENCE: Duration = Duration::from_secs(600);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Wait before measuring memory, so that log compaction and the allocator settle.
+const REST: Duration = Duration::from_secs(10);
+/// Number of comparisons between the used node and a new node. One is not enough: on a shared machine, the
+/// setup rate of the same node varies by 20 % between runs.
+const ROUNDS: usize = 6;
+
+/// Result of `bench --hold`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct HoldResult {
+    pub sessions: u32,
+    pub tunnels: u32,
+    pub few: u32,
+    pub memory_at_few: Memory,
+    pub memory_at_all: Memory,
+    /// Growth of the proportional set size from `memory_at_few` to `memory_at_all`, in bytes per session.
+    pub bytes_per_session: f64,
+    pub held_seconds: u64,
+    /// CPU use in percent of one core while all sessions are idle, with only HELLOs and LCP echoes.
+    pub cpu_percent_held: f64,
+    pub sessions_open: u64,
+    pub sessions_lost: u64,
+    pub sessions_silent: u64,
+    pub control_channels_stuck: u64,
+    pub memory_after_release: Memory,
+    pub rounds: Vec<Round>,
+    /// Setup rate of the used node divided by that of a new node, over all rounds.
+    pub rate_ratio: Spread,
+}
+
+/// Two consecutive setup measurements: on the node that has held and released all sessions, and on a new
+/// node.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Round {
+    pub after_release: SetupResult,
+    pub fresh: SetupResult,
+}
+
+impl Round {
+    fn is_complete(&self) -> bool {
+        self.after_release.is_complete() && self.fresh.is_complete()
+    }
+
+    fn rate_ratio(&self) -> f64 {
+        self.after_release.sessions_per_second / self.fresh.sessions_per_second
+    }
+}
+
+/// Minimum, median and maximum over several rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Spread {
+    pub minimum: f64,
+    pub median: f64,
+    pub maximum: f64,
+}
+
+impl Spread {
+    /// Summarizes `values`, which must not be empty.
+    fn of(values: impl Iterator<Item = f64>) -> Self {
+        let mut values: Vec<f64> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let middle = values.len() / 2;
+        let median = if values.len().is_multiple_of(2) {
+            f64::midpoint(values[middle - 1], values[middle])
+        } else {
+            values[middle]
+        };
+        Self {
+            minimum: values[0],
+            median,
+            maximum: values[values.len() - 1],
+        }
+    }
+}
+
+impl fmt::Display for Spread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "median {:.2} (range {:.2} to {:.2})",
+            self.median, self.minimum, self.maximum
+        )
+    }
+}
+
+impl HoldResult {
+    /// Whether every session came up, stayed and answered.
+    pub fn is_complete(&self) -> bool {
+        let all = u64::from(self.sessions);
+        let stayed = self.sessions_open == all && self.sessions_lost == 0 && self.sessions_silent == 0;
+        stayed && self.rounds.iter().all(Round::is_complete)
+    }
+}
+
+impl fmt::Display for HoldResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mebibytes = |octets: u64| octets as f64 / f64::from(1 << 20);
+        writeln!(
+            f,
+            "hold: {} sessions over {} tunnels for {} s: {} open, {} lost, {} unresponsive, \
+             {} control channels stuck",
+            self.sessions,
+            self.tunnels,
+            self.held_seconds,
+            self.sessions_open,
+            self.sessions_lost,
+            self.sessions_silent,
+            self.control_channels_stuck
+        )?;
+        for (sessions, memory) in [
+            (self.few, self.memory_at_few),
+            (self.sessions, self.memory_at_all),
+            (0, self.memory_after_release),
+        ] {
+            let (pss, rss) = (mebibytes(memory.pss), mebibytes(memory.rss));
+            writeln!(
+                f,
+                "  {sessions:>7} sessions: {pss:.1} MiB (PSS), {rss:.1} MiB (RSS)"
+            )?;
+        }
+        writeln!(f, "  memory per session: {:.0} bytes", self.bytes_per_session)?;
+        writeln!(
+            f,
+            "  CPU with idle sessions: {:.1} % of one core",
+            self.cpu_percent_held
+        )?;
+        for round in &self.rounds {
+            writeln!(f, "  after releasing all sessions: {}", round.after_release)?;
+            writeln!(f, "  on a newly started node:      {}", round.fresh)?;
+        }
+        write!(
+            f,
+            "  setup rate after releasing all sessions, relative to a newly started node: {} over {} rounds",
+            self.rate_ratio,
+            self.rounds.len()
+        )
+    }
+}
+
+/// Holds `sessions` sessions for `time`, releases them, and compares the node with a fresh one.
+pub fn hold(setting: &Setting, sessions: u32, time: Duration) -> Result<HoldResult, Error> {
+    let few = FEW.min(sessions);
+    let (node, mut simulator) = start(setting, sessions.max(setting.sessions))?;
+    open_tunnels(&mut simulator, setting.tunnels)?;
+    grow(&mut simulator, setting, few)?;
+    let memory_at_few = node.daemon.memory()?;
+    grow(&mut simulator, setting, sessions)?;
+    let memory_at_all = node.daemon.memory()?;
+    let used = used(&node)?;
+    std::thread::sleep(time);
+    let cpu_seconds = self::used(&node)? - used;
+    let checked = simulator.check(CHECK_TIMEOUT)?;
+    let report = simulator.report()?;
+
+    release(&mut simulator)?;
+    std::thread::sleep(REST);
+    let memory_after_release = node.daemon.memory()?;
+    // Replace the used simulator too, so that only the nodes differ in the comparison.
+    drop(simulator);
+    let rounds = compare(setting, &node)?;
+
+    let growth = memory_at_all.pss as f64 - memory_at_few.pss as f64;
+    Ok(HoldResult {
+        sessions,
+        tunnels: setting.tunnels,
+        few,
+        memory_at_few,
+        memory_at_all,
+        bytes_per_session: growth / f64::from((sessions - few).max(1)),
+        held_seconds: time.as_secs(),
+        cpu_percent_held: 100.0 * cpu_seconds / time.as_secs_f64().max(1.0),
+        sessions_open: report.sessions_open,
+        sessions_lost: report.sessions_lost,
+        sessions_silent: checked.sessions_silent(),
+        control_channels_stuck: checked.control_channels_stuck(&report),
+        memory_after_release,
+        rate_ratio: Spread::of(rounds.iter().map(Round::rate_ratio)),
+        rounds,
+    })
+}
+
+/// Returns the node's CPU time in seconds.
+fn used(node: &NodeUnderTest) -> Result<f64, Error> {
+    let pid = node.daemon.pid().unwrap_or_default();
+    let used = Used::now(pid).map_err(std::io::Error::other)?;
+    Ok(used.user + used.system)
+}
+
+/// Measures the setup rate on `released` and on a new node, in alternating order.
+fn compare(setting: &Setting, released: &NodeUnderTest) -> Result<Vec<Round>, Error> {
+    let round = |number: usize| {
+        let early = if number.is_multiple_of(2) {
+            None
+        } else {
+            Some(setup::setup(setting, false)?)
+        };
+        let after_release = setup::of_node(setting, released)?;
+        let fresh = early.map_or_else(|| setup::setup(setting, false), Ok)?;
+        Ok(Round { after_release, fresh })
+    };
+    (0..ROUNDS).map(round).collect()
+}
+
+/// Dials until `total` sessions are open, then waits for the node to settle.
+pub(super) fn grow(simulator: &mut Simulator, setting: &Setting, total: u32) -> Result<(), Error> {
+    let open = simulator.report()?.sessions_open;
+    let missing = total.saturating_sub(u32::try_from(open).unwrap_or(u32::MAX));
+    simulator.dial(missing, Some(setting.concurrency))?;
+    simulator.wait_until("all sessions up", PATIENCE, |report| {
+        report.sessions_open == u64::from(total)
+    })?;
+    std::thread::sleep(REST);
+    Ok(())
+}

@@ -1,0 +1,325 @@
+//! The `chaos` command: injects faults into real nodes behind real routers in network namespaces, and checks
+//! what LACs and subscribers observe.
+//!
+//! ```text
+//!   ChaosFixture ── Simulator   LACs and subscribers in their own namespace; their view decides the result
+//!     └──────────── ChaosLab    routers, nodes, core
+//!                    ├── Node   the `holdfast` process, its BIRD, its namespace
+//!                    └── Mesh   the network between the nodes, with loss, delay and partitions
+//! ```
+//!
+//! A scenario injects one fault at a time, and the simulator measures from a mark that is set before each
+//! fault. Scenarios share a lab and must leave it healthy. Times are reported but never asserted.
+
+mod intruder;
+mod new_lacs;
+mod scenarios;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use holdfast_host::apt::install_missing;
+use holdfast_lab::caller::v3::Transport;
+use holdfast_lab::cluster::NEEDED;
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::fixture::{ROUNDS, SOAK_SECONDS, Setting, Stage};
+use holdfast_lab::cluster::router::{Program, Routers};
+use holdfast_lab::cluster::scenario_result::{self, Summary, Verdict};
+use holdfast_lab::cluster::topology::{Bed, Settings};
+use holdfast_lab::image::Image;
+use holdfast_lab::{cleanup, node_program};
+
+use scenarios::soak;
+
+pub use scenarios::{Needs, Scenario};
+
+/// Programs and packages required to build the real client's image.
+const NEEDED_BY_CLIENT: &[(&str, &str)] = &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
+
+/// Two serving nodes plus the witness.
+const WITH_WITNESS: u8 = 3;
+
+/// Options of `chaos`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Scenarios to run; see `--list`
+    #[arg(value_name = "SCENARIO", required_unless_present_any = ["list", "all"])]
+    scenario: Vec<String>,
+    /// List the scenarios and exit
+    #[arg(long)]
+    list: bool,
+    /// Run all scenarios except `soak`
+    #[arg(long, conflicts_with = "scenario")]
+    all: bool,
+    /// Random seed, to reproduce an earlier run [default: a new seed]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Print the result as one JSON object on the last line
+    #[arg(long)]
+    json: bool,
+    /// Number of sessions
+    #[arg(long, default_value_t = 1000)]
+    sessions: u32,
+    /// Number of tunnels
+    #[arg(long, default_value_t = 20)]
+    tunnels: u32,
+    /// Number of nodes; with 1, the standalone node is restarted right after each kill
+    #[arg(long, default_value_t = 3)]
+    nodes: u8,
+    /// BFD interval in milliseconds; the detection multiplier is 3
+    #[arg(long, default_value_t = 100)]
+    bfd_ms: u32,
+    /// Routing daemon on the two routers
+    #[arg(long, value_enum, default_value_t)]
+    routers: Program,
+    /// Number of random failures in the `links` scenario
+    #[arg(long, default_value_t = ROUNDS)]
+    rounds: u32,
+    /// Duration of the `soak` scenario
+    #[arg(long, value_name = "SECONDS", default_value_t = SOAK_SECONDS)]
+    duration: u64,
+    /// Also erase the disks in the `power` scenario, to check that the test detects lost sessions
+    #[arg(long)]
+    sabotage: bool,
+    /// Make the LACs require sequence numbers in data messages
+    #[arg(long)]
+    sequencing: bool,
+    /// Require MPPE in the scenarios that need no special configuration
+    #[arg(long)]
+    mppe: bool,
+    /// Make the LACs and the sites use L2TPv3 in the scenarios that need no special configuration
+    #[arg(long, value_name = "TRANSPORT", conflicts_with = "mppe")]
+    l2tpv3: Option<Transport>,
+    /// Do not start the real client (a virtual machine with xl2tpd and pppd)
+    #[arg(long)]
+    without_client: bool,
+    /// Path of the `holdfast` binary [default: build it from this workspace]
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// Path of the previous release's binary, for `upgrade` [default: build it from the Git history]
+    #[arg(long)]
+    previous: Option<PathBuf>,
+}
+
+impl Options {
+    /// Runs the scenarios in sequence. The exit code is 1 if a subscriber saw anything worse than a traffic
+    /// gap.
+    pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
+        if self.list {
+            for scenario in scenarios::ALL {
+                println!("{:<18} {}", scenario.name, scenario.about);
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+        let chosen = self.chosen()?;
+        prepare()?;
+        let program = node_program::find_or_build(self.program.as_deref())?;
+        let image = if self.without_client {
+            None
+        } else {
+            install_missing(NEEDED_BY_CLIENT)?;
+            Some(Image::prepare()?)
+        };
+        let seed = self.seed.unwrap_or_else(rand::random);
+        let setting = Setting {
+            sessions: self.sessions,
+            tunnels: self.tunnels,
+            seed,
+            sabotage: self.sabotage,
+            sequencing: self.sequencing,
+        };
+        let mut verdicts = Vec::new();
+        let kinds = chosen.iter().map(|scenario| BedKind::of(scenario.needs));
+        for kind in std::collections::BTreeSet::from_iter(kinds) {
+            let fit: Vec<_> = chosen
+                .iter()
+                .filter(|scenario| BedKind::of(scenario.needs) == kind)
+                .copied()
+                .collect();
+            let setting = match kind {
+                BedKind::WithRadius | BedKind::RolledBack => setting.small(),
+                _ => setting,
+            };
+            let (first, next) = self.programs(kind, &program)?;
+            let bed = self.bed(kind, seed, &first, next.as_deref());
+            let routers = Routers {
+                program: self.routers,
+                apart: kind == BedKind::Apart,
+            };
+            let mut stage = Stage::open(Bed::build_between(&bed, routers)?, setting, image.clone())?;
+            stage.rounds = self.rounds;
+            stage.duration = Duration::from_secs(self.duration);
+            verdicts.extend(play_all(&mut stage, &fit)?);
+        }
+        if verdicts.len() > 1 {
+            print!("{}", scenario_result::table(&verdicts));
+        }
+        if self.json {
+            println!("{}", json(&verdicts)?);
+        }
+        let passed = verdicts.iter().all(Verdict::passed);
+        Ok(if passed {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+
+    /// Returns the binary with which the nodes start, and the one to which they are upgraded.
+    fn programs(&self, kind: BedKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
+        let current = current.to_owned();
+        Ok(match (kind, &self.previous) {
+            (BedKind::RolledBack | BedKind::PreviousPair, Some(previous)) => {
+                (previous.canonicalize()?, Some(current))
+            }
+            (BedKind::RolledBack | BedKind::PreviousPair, None) => (
+                node_program::build_release(node_program::PREVIOUS_RELEASE)?,
+                Some(current),
+            ),
+            (BedKind::Upgraded, _) => {
+                println!(
+                    "building a simulated later release, with one more field and a higher session table version"
+                );
+                (current, Some(node_program::build_next()?))
+            }
+            _ => (current, None),
+        })
+    }
+
+    fn bed(&self, kind: BedKind, seed: u64, program: &Path, next_program: Option<&Path>) -> Settings {
+        let witness = kind == BedKind::WithWitness;
+        Settings {
+            program: program.to_owned(),
+            next_program: next_program.map(Path::to_owned),
+            nodes: match kind {
+                BedKind::WithWitness => WITH_WITNESS,
+                BedKind::Pair | BedKind::PreviousPair => 2,
+                _ => self.nodes,
+            },
+            witness,
+            bfd_ms: self.bfd_ms,
+            radius: matches!(kind, BedKind::WithRadius | BedKind::RolledBack),
+            onward: kind == BedKind::WithNextLns,
+            ipsec: kind == BedKind::WithIpsec,
+            mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
+            l2tpv3: match kind {
+                BedKind::WithL2tpv3 | BedKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
+                _ => self
+                    .l2tpv3
+                    .filter(|_| matches!(kind, BedKind::Standing | BedKind::WithRadius)),
+            },
+            lines: true,
+            seed,
+            ..Settings::default()
+        }
+    }
+
+    fn chosen(&self) -> std::result::Result<Vec<Scenario>, String> {
+        let fits = |scenario: &&Scenario| self.nodes > 1 || scenario.needs == Needs::Anything;
+        if self.all {
+            return Ok(all_but_soak().filter(fits).copied().collect());
+        }
+        let find = |name: &String| {
+            let known = scenarios::ALL.iter().find(|scenario| scenario.name == *name);
+            let known = known.ok_or_else(|| format!("unknown scenario {name}; see --list"))?;
+            let fitting = Some(*known).filter(|scenario| fits(&scenario));
+            fitting.ok_or_else(|| format!("{name} needs more than one node"))
+        };
+        self.scenario.iter().map(find).collect()
+    }
+}
+
+fn all_but_soak() -> impl Iterator<Item = &'static Scenario> {
+    scenarios::ALL
+        .iter()
+        .filter(|scenario| scenario.name != soak::NAME)
+}
+
+/// The names of all scenarios except the soak.
+pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+    all_but_soak().map(|scenario| scenario.name)
+}
+
+/// Prepares the host for a [`Bed`].
+///
+/// # Errors
+/// The process is not root, or a package cannot be installed.
+pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
+    if !nix::unistd::Uid::effective().is_root() {
+        return Err("the lab uses network namespaces; run this command as root".into());
+    }
+    cleanup::install_for_namespaces()?;
+    install_missing(NEEDED)?;
+    Ok(())
+}
+
+/// A lab configuration. Scenarios of the same kind share one lab.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum BedKind {
+    Standing,
+    Upgraded,
+    RolledBack,
+    Apart,
+    WithWitness,
+    Pair,
+    PreviousPair,
+    Recovered,
+    WithRadius,
+    WithNextLns,
+    WithIpsec,
+    WithMppe,
+    WithL2tpv3,
+}
+
+impl BedKind {
+    fn of(needs: Needs) -> Self {
+        match needs {
+            Needs::Anything | Needs::Cluster => Self::Standing,
+            Needs::Upgrade => Self::Upgraded,
+            Needs::PreviousRelease => Self::RolledBack,
+            Needs::Apart => Self::Apart,
+            Needs::Pair => Self::Pair,
+            Needs::PreviousPair => Self::PreviousPair,
+            Needs::Recovery => Self::Recovered,
+            Needs::Witness => Self::WithWitness,
+            Needs::Radius => Self::WithRadius,
+            Needs::Onward => Self::WithNextLns,
+            Needs::Ipsec => Self::WithIpsec,
+            Needs::Mppe => Self::WithMppe,
+            Needs::L2tpv3 => Self::WithL2tpv3,
+        }
+    }
+}
+
+/// Runs scenarios on one fixture and prints a result line for each.
+pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> {
+    let mut verdicts = Vec::new();
+    for scenario in chosen {
+        stage.begin()?;
+        let outcome = (scenario.play)(stage);
+        let broken = outcome.is_err();
+        let mut verdict = stage.finish(scenario.name, outcome)?;
+        // After an error, try to restore the lab for the next scenario.
+        let hopeless = broken.then(|| stage.restore().err()).flatten();
+        if let Some(error) = &hopeless {
+            verdict
+                .broken
+                .push(format!("the lab cannot be restored, all ends here: {error}"));
+        }
+        println!("{verdict}");
+        verdicts.push(verdict);
+        if hopeless.is_some() {
+            break;
+        }
+    }
+    Ok(verdicts)
+}
+
+/// Serializes a single result as it is, and several results as a summary.
+fn json(verdicts: &[Verdict]) -> serde_json::Result<String> {
+    match verdicts {
+        [verdict] => serde_json::to_string(verdict),
+        several => serde_json::to_string(&Summary::of(several)),
+    }
+}

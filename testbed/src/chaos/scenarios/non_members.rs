@@ -1,0 +1,96 @@
+//! Scenario: non-members connect to the cluster port. They must be rejected and counted, without disturbing
+//! any session.
+
+use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::mesh;
+use holdfast_lab::cluster::topology::Bed;
+use rand::RngExt;
+
+use super::super::intruder::Intruder;
+
+/// A node ID that no member has.
+const STRANGER: u8 = 99;
+/// How long the foreign node keeps trying to connect.
+const PERSISTENCE: Duration = Duration::from_secs(5);
+/// Number of datagrams, and of connections, with random data per node.
+const GARBAGE: u32 = 200;
+const LONGEST_GARBAGE: usize = 1200;
+const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+
+/// Starts a node of another cluster, with an unused ID and then with a member's ID. Then connects with that
+/// cluster's certificates and with none, and finally sends random data.
+pub fn knock(stage: &mut Stage) -> Result<()> {
+    let victim = stage.owner()?;
+    let seed: u64 = stage.rng.random();
+    let mut intruders = vec![Intruder::naked()?];
+    for number in [STRANGER, victim] {
+        let mut folder = None;
+        stage.event(|bed| {
+            folder = Some(bed.invite_stranger(number)?);
+            Ok(())
+        })?;
+        std::thread::sleep(PERSISTENCE);
+        stage.bed.dismiss_stranger();
+        if let Some(folder) = folder {
+            intruders.push(Intruder::foreign(&folder, number)?);
+        }
+    }
+    let members: Vec<SocketAddr> = stage.bed.nodes.keys().map(|id| door(*id)).collect();
+    let before = refusals(&stage.bed)?;
+    let mut let_in = 0;
+    stage.event(|bed| {
+        bed.beside(|| {
+            for intruder in &intruders {
+                for member in &members {
+                    let_in += u32::from(intruder.enter(*member)?);
+                }
+            }
+            Ok(())
+        })
+    })?;
+    let intrusions = refusals(&stage.bed)? - before;
+    stage.event(|bed| bed.beside(|| members.iter().try_for_each(|member| shout(*member, seed))))?;
+    let noise = refusals(&stage.bed)? - before - intrusions;
+    let tried = intruders.len() * members.len();
+    if let_in > 0 {
+        stage.breach(format!("{let_in} of {tried} intruders were answered"));
+    }
+    if intrusions < tried as u64 || noise < u64::from(GARBAGE) {
+        stage.breach("not everything was counted".into());
+    }
+    stage.note(format!(
+        "{tried} intruders, {intrusions} refusals counted; {noise} for noise"
+    ));
+    stage.restore()
+}
+
+fn door(node: u8) -> SocketAddr {
+    SocketAddr::new(IpAddr::V4(mesh::address(node)), mesh::PORT)
+}
+
+/// Sums the nodes' counters of refused cluster connections and datagrams.
+fn refusals(bed: &Bed) -> Result<u64> {
+    bed.counted(|name| name.starts_with("peers_") && name.contains("_refused"))
+}
+
+/// Sends random bytes to a node's UDP and TCP cluster ports.
+fn shout(member: SocketAddr, seed: u64) -> io::Result<()> {
+    use rand::{Rng, SeedableRng};
+    let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    for _ in 0..GARBAGE {
+        let mut octets = vec![0; rng.random_range(1..LONGEST_GARBAGE)];
+        rng.fill_bytes(&mut octets);
+        // Errors are expected: the node may drop datagrams and close connections.
+        let _ = socket.send_to(&octets, member);
+        if let Ok(mut stream) = TcpStream::connect_timeout(&member, CONNECT_LIMIT) {
+            let _ = stream.write_all(&octets);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,272 @@
+//! Scenario that sends CoA and Disconnect requests to nodes that do not own the session, while nodes are
+//! killed.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::features::radius::COA_PORT;
+use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::freeradius::{Record, SECRET};
+use holdfast_lab::load_generator::{Command, Impairment};
+use holdfast_lab::radclient;
+use holdfast_management::api::types::SessionInfo;
+use rand::RngExt;
+
+use super::{judge, of_subscribers, until};
+
+/// Extra sessions that the requests target.
+const FEW: u32 = 60;
+const DIAL_LIMIT: Duration = Duration::from_secs(30);
+/// One-way delay between nodes. A request needs several such hops.
+const MESH_DELAY_MS: u64 = 15;
+/// Maximum delay between sending a request and the kill. After this time the request would be complete.
+const MIDDLE: Duration = Duration::from_millis(120);
+/// Attempts by `radclient`, one per second. Enough to span a node restart or a failover.
+const TRIES: u32 = 20;
+/// The Class value in every CoA request that a kill interrupts.
+const NEW_CLASS: &str = "0x6c617465";
+/// How often the owner is killed right after a Disconnect-ACK.
+const ENDS: usize = 2;
+const DEAF: Impairment = Impairment {
+    loss: 100.0,
+    duplication: 0.0,
+    reordering: 0.0,
+    delay_ms: 0,
+};
+
+/// The effect of a CoA request on its session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    /// The new Session-Timeout ends the session at once, so the Stop shows both the new Class and the
+    /// timeout.
+    Ending,
+    /// The session continues until a Disconnect request.
+    Lasting,
+}
+
+/// Sends requests to every node for sessions that other nodes own, first without and then with kills.
+pub fn orders(stage: &mut Stage) -> Result<()> {
+    stage.simulator.ask(&Command::Mark)?;
+    // Dial extra sessions, because the permanent ones must not be disconnected.
+    stage.simulator.dial(FEW, None)?;
+    stage
+        .simulator
+        .wait_until("the calls", DIAL_LIMIT, |report| report.sessions_pending == 0)?;
+    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+    for node in nodes {
+        at(stage, node)?;
+    }
+    for change in [Change::Ending, Change::Lasting] {
+        owner_dies(stage, change)?;
+        owner_dies(stage, change)?;
+        told_dies(stage, change)?;
+    }
+    for _ in 0..ENDS {
+        owner_dies_at_the_end(stage)?;
+    }
+    judge(stage, "after the orders")
+}
+
+/// Sends a valid CoA, an unsupported CoA and a Disconnect request to `node`, and checks the replies and the
+/// Stop.
+fn at(stage: &mut Stage, node: u8) -> Result<()> {
+    let session = session_of_another(stage, node)?;
+    let user = &session.user;
+    let order = |kind: &str, more: &str| order(stage, node, kind, &attributes(user, more));
+    let change = "Class=0x73696c766572,WISPr-Bandwidth-Max-Down=2000000";
+    expect(&order("coa", change)?, "Received CoA-ACK")?;
+    expect(
+        &order("coa", "Class=0x626164,Framed-Pool=x")?,
+        "Unsupported-Attribute",
+    )?;
+    expect(&order("disconnect", "")?, "Received Disconnect-ACK")?;
+    // The row remains until the LAC has been notified.
+    let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
+    if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
+        stage.breach(format!(
+            "{user} was disconnected at node {node}, which still has him online"
+        ));
+    }
+    let stop = stop_of(stage, &session)?;
+    expect_of(&stop, "Class", "0x73696c766572")?;
+    expect_of(&stop, "Acct-Terminate-Cause", "Admin-Reset")?;
+    expect(
+        &self::order(stage, node, "disconnect", &attributes(user, ""))?,
+        "Session-Context-Not-Found",
+    )
+}
+
+/// Kills the owner during a CoA request that another node received.
+fn owner_dies(stage: &mut Stage, change: Change) -> Result<()> {
+    let told = *stage.bed.nodes.keys().next().expect("there are three");
+    let session = session_of_another(stage, told)?;
+    let victim = owner_of(stage, &session.user)?;
+    dies(stage, &session, change, (told, victim))
+}
+
+/// Kills the node that received the CoA request. It gets the retransmission after its restart.
+fn told_dies(stage: &mut Stage, change: Change) -> Result<()> {
+    let told = *stage.bed.nodes.keys().next_back().expect("there are three");
+    let session = session_of_another(stage, told)?;
+    dies(stage, &session, change, (told, told))
+}
+
+/// Kills the owner after the Disconnect-ACK, while packet loss keeps the termination from reaching the
+/// subscriber.
+fn owner_dies_at_the_end(stage: &mut Stage) -> Result<()> {
+    let told = *stage.bed.nodes.keys().next().expect("there are three");
+    let session = session_of_another(stage, told)?;
+    let victim = owner_of(stage, &session.user)?;
+    stage.simulator.ask(&Command::Impair { impairment: DEAF })?;
+    let said = order(stage, told, "disconnect", &attributes(&session.user, ""))?;
+    stage.bed.node(victim)?.kill()?;
+    stage.simulator.ask(&Command::Impair {
+        impairment: Impairment::default(),
+    })?;
+    expect(&said, "Received Disconnect-ACK")?;
+    stage.restore()?;
+    let when = format!("node {victim} killed when it had begun to end {}", session.user);
+    let stop = stop_of(stage, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
+    stage.note(when);
+    expect_of(&stop, "Acct-Terminate-Cause", "Admin-Reset")
+}
+
+/// Kills `victim` at a random point of a CoA request to `told`. The request must be applied atomically, and
+/// the reply must match the outcome.
+fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim): (u8, u8)) -> Result<()> {
+    let user = &session.user;
+    let delay = MIDDLE.mul_f64(stage.rng.random());
+    stage.bed.mesh.impair_all(Impairment {
+        delay_ms: MESH_DELAY_MS,
+        ..Impairment::default()
+    });
+    let (timeout, cause) = match change {
+        Change::Ending => (1, "Session-Timeout"),
+        Change::Lasting => (3600, "Admin-Reset"),
+    };
+    let wanted = attributes(user, &format!("Class={NEW_CLASS},Session-Timeout={timeout}"));
+    let Bed {
+        nodes, core, mesh, ..
+    } = &mut stage.bed;
+    let said = std::thread::scope(|scope| {
+        let asking = scope.spawn(|| radclient::repeat(core, coa(told), "coa", &wanted, SECRET, TRIES));
+        // The delay includes the start of `radclient`, so the kill may also precede the request.
+        std::thread::sleep(delay);
+        let node = nodes.get_mut(&victim).expect("it owns a session or was told");
+        node.kill()?;
+        mesh.heal();
+        if told == victim {
+            node.start()?;
+        }
+        Ok::<_, Error>(asking.join().expect("it does not panic")?)
+    })?;
+    stage.restore()?;
+    let when = format!(
+        "{change:?}: node {told} told to change {user}, node {victim} killed {:.0} ms later",
+        delay.as_secs_f64() * 1000.0
+    );
+    let word = if said.contains("Received CoA-ACK") {
+        "ACK"
+    } else if change == Change::Ending && told == victim && said.contains("Session-Context-Not-Found") {
+        // The new process cannot know that the first copy has ended the session.
+        "NAK, the session is gone"
+    } else {
+        return Err(Error::Unmet(format!("{when}: the answer was\n{said}")));
+    };
+    stage.note(format!("{when}: {word}"));
+    if change == Change::Lasting {
+        expect(
+            &order(stage, told, "disconnect", &attributes(user, ""))?,
+            "Received Disconnect-ACK",
+        )?;
+    }
+    let stop =
+        stop_of(stage, session).map_err(|error| Error::Unmet(format!("{when}: {word}, but {error}")))?;
+    for (name, value) in [("Class", NEW_CLASS), ("Acct-Terminate-Cause", cause)] {
+        expect_of(&stop, name, value).map_err(|error| Error::Unmet(format!("{when}: {word}: {error}")))?;
+    }
+    Ok(())
+}
+
+fn attributes(user: &str, more: &str) -> String {
+    let separator = if more.is_empty() { "" } else { "," };
+    format!("User-Name={user}{separator}{more}")
+}
+
+/// Returns the node's CoA address on the core side.
+fn coa(node: u8) -> SocketAddr {
+    (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into()
+}
+
+fn order(stage: &Stage, node: u8, kind: &str, attributes: &str) -> Result<String> {
+    let core = Some(&stage.bed.core);
+    Ok(radclient::order(core, coa(node), kind, attributes, SECRET)?)
+}
+
+/// Waits for a session's Stop and returns it.
+fn stop_of(stage: &mut Stage, session: &SessionInfo) -> Result<Record> {
+    let (id, user) = (&session.acct_session_id, &session.user);
+    let find = |stage: &Stage| -> Result<Option<Record>> {
+        let mut records = of_subscribers(stage)?;
+        records.retain(|record| record["Acct-Status-Type"] == "Stop" && record["Acct-Session-Id"] == *id);
+        Ok(records.pop())
+    };
+    until(stage, &format!("the Stop of {user}, session {id}"), |stage| {
+        Ok(find(stage)?.is_some())
+    })?;
+    find(stage)?.ok_or_else(|| Error::Unmet(format!("no Stop of {user}")))
+}
+
+fn expect(said: &str, words: &str) -> Result<()> {
+    match said.contains(words) {
+        true => Ok(()),
+        false => Err(Error::Unmet(format!("no \"{words}\" in\n{said}"))),
+    }
+}
+
+fn expect_of(record: &Record, name: &str, value: &str) -> Result<()> {
+    match record.get(name).is_some_and(|found| found == value) {
+        true => Ok(()),
+        false => Err(Error::Unmet(format!("no {name} = {value} in {record:?}"))),
+    }
+}
+
+/// The node that owns a user's session.
+fn owner_of(stage: &Stage, user: &str) -> Result<u8> {
+    for node in stage.bed.nodes.values() {
+        if sessions_of(stage, node.id)?
+            .iter()
+            .any(|found| found.user == user)
+        {
+            return Ok(node.id);
+        }
+    }
+    Err(Error::Unmet(format!("nobody owns the session of {user}")))
+}
+
+/// Returns the open, non-permanent sessions that `node` owns.
+fn sessions_of(stage: &Stage, node: u8) -> Result<Vec<SessionInfo>> {
+    let node = &stage.bed.nodes[&node];
+    let tunnels: Vec<u16> = node.tunnels()?.iter().map(|tunnel| tunnel.tunnel_id).collect();
+    let stays = |user: &str| {
+        let number = user.strip_prefix('r').and_then(|number| number.parse().ok());
+        number.is_none_or(|number: u32| number < stage.setting.sessions)
+    };
+    let is_meant = |session: &SessionInfo| {
+        session.state == "open" && !stays(&session.user) && tunnels.contains(&session.tunnel_id)
+    };
+    let mut sessions = node.sessions()?;
+    sessions.retain(is_meant);
+    Ok(sessions)
+}
+
+fn session_of_another(stage: &Stage, node: u8) -> Result<SessionInfo> {
+    for other in stage.bed.nodes.keys().filter(|id| **id != node) {
+        if let Some(session) = sessions_of(stage, *other)?.pop() {
+            return Ok(session);
+        }
+    }
+    Err(Error::Unmet(format!("no node but {node} owns a session")))
+}

@@ -1,0 +1,23 @@
+//! The Helm chart: the schema of its values.
+
+pub mod reference;
+pub mod schema;
+
+use std::fs;
+use std::process::ExitCode;
+
+use holdfast_config::generated_docs::with_key_tables;
+use holdfast_host::toolchain::workspace;
+
+/// Regenerates the key tables of the configuration reference, the references of metrics and alerts, and the chart's schema.
+pub fn write_schema() -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let page = workspace().join("docs/configuration.md");
+    let text = with_key_tables(&fs::read_to_string(&page)?)
+        .map_err(|error| format!("{}: {error}", page.display()))?;
+    fs::write(page, text)?;
+    fs::write(workspace().join("helm/values.schema.json"), schema::text())?;
+    for (path, text) in reference::pages()? {
+        fs::write(workspace().join(path), text)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,138 @@
+//! Fault scenarios with a Raft log that is corrupt, torn or from a newer release.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use holdfast_lab::load_generator::Simulator;
+use holdfast_lab::node_config::Settings;
+
+use super::Setting;
+use super::error::{Error, Outcome, ensure, ensure_says};
+use super::fixture::{Site, ensure_undisturbed};
+
+const SESSIONS: u32 = 200;
+const TUNNELS: u32 = 10;
+/// Offset of the first frame in a segment.
+const FRAMES: u64 = 4096;
+/// Offset of the format version in a segment.
+const VERSION: u64 = 8;
+
+/// Sets up sessions and kills the node. Also returns its last log segment and the bytes used in it.
+fn killed(setting: &Setting) -> Result<(Site, Simulator, PathBuf, u64), Error> {
+    let mut site = Site::start(setting, &Settings::default())?;
+    let plan = site.plan(TUNNELS, SESSIONS);
+    let simulator = site.dial(&plan, SESSIONS)?;
+    site.node().daemon.kill()?;
+    let segment = last_segment(site.node().data_folder())?;
+    let used = used_octets(&segment)?;
+    ensure(used > 2 * FRAMES, || {
+        format!("{} has only {used} octets", segment.display())
+    })?;
+    Ok((site, simulator, segment, used))
+}
+
+fn last_segment(folder: &Path) -> Result<PathBuf, Error> {
+    let mut segments = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with("segment-") {
+            segments.push(path);
+        }
+    }
+    let last = segments.into_iter().max();
+    last.ok_or_else(|| Error::Violation(format!("no log in {}", folder.display())))
+}
+
+/// Returns the segment's length without the preallocated zeros, including padding.
+fn used_octets(segment: &Path) -> Result<u64, Error> {
+    let octets = fs::read(segment)?;
+    let used = octets
+        .iter()
+        .rposition(|octet| *octet != 0)
+        .map_or(0, |last| last + 1);
+    Ok(used.next_multiple_of(8) as u64)
+}
+
+/// Changes one byte of a file and returns its previous value.
+fn exchange(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, Error> {
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let mut octet = [0];
+    file.read_exact_at(&mut octet, offset)?;
+    file.write_all_at(&[change(octet[0])], offset)?;
+    Ok(octet[0])
+}
+
+/// Corrupts one byte of the log. The node must refuse to start twice, and restore all sessions once the byte
+/// is repaired.
+fn refuses_until_mended(
+    setting: &Setting,
+    place: impl Fn(u64) -> u64,
+    change: impl Fn(u8) -> u8,
+    wanted: &[&str],
+) -> Result<Outcome, Error> {
+    let (mut site, mut simulator, segment, used) = killed(setting)?;
+    let offset = place(used);
+    let original = exchange(&segment, offset, change)?;
+    let said = site.refused()?;
+    ensure_says(&said, &[&segment.display().to_string()])?;
+    ensure_says(&said, wanted)?;
+    // A supervisor would keep restarting the node, which must not modify the log.
+    site.refused()?;
+    exchange(&segment, offset, |_| original)?;
+    site.node().daemon.start()?;
+    ensure_undisturbed(&mut simulator, SESSIONS)?;
+    Ok(Outcome::Held(format!(
+        "{SESSIONS} sessions are there once it is mended; {}",
+        said.trim().replace('\n', " ")
+    )))
+}
+
+/// Flips a bit in the middle of the synced part of the log.
+pub fn damaged(setting: &Setting) -> Result<Outcome, Error> {
+    refuses_until_mended(
+        setting,
+        |used| FRAMES + (used - FRAMES) / 3,
+        |octet| octet ^ 0x10,
+        &["damaged at offset", "Remedy"],
+    )
+}
+
+/// Gives the log the format version of a future release.
+pub fn newer(setting: &Setting) -> Result<Outcome, Error> {
+    refuses_until_mended(
+        setting,
+        |_| VERSION,
+        |octet| octet + 1,
+        &["version 2", "run the Holdfast version that wrote the file"],
+    )
+}
+
+/// Appends a partial write to the log, as a power failure would.
+pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
+    let (mut site, mut simulator, segment, used) = killed(setting)?;
+    let garbage: Vec<u8> = (1..=200).collect();
+    let file = OpenOptions::new().write(true).open(&segment)?;
+    file.write_all_at(&garbage, used)?;
+    drop(file);
+    site.node().daemon.start()?;
+    ensure_undisturbed(&mut simulator, SESSIONS)?;
+    let printed = site.printed()?;
+    ensure_says(
+        &printed,
+        &[
+            "discarded an incomplete, unsynced write",
+            &segment.display().to_string(),
+            &format!("offset={used}"),
+        ],
+    )?;
+    // The discarded bytes must not reappear at the next start.
+    site.restart()?;
+    ensure_undisturbed(&mut simulator, SESSIONS)?;
+    let cuts = site.printed()?.matches("incomplete, unsynced write").count();
+    ensure(cuts == 1, || format!("cut {cuts} times"))?;
+    Ok(Outcome::Held(format!(
+        "cut at offset {used} and said; {SESSIONS} sessions stayed"
+    )))
+}

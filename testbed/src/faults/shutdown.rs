@@ -1,0 +1,131 @@
+//! Fault scenarios for shutdown: SIGTERM keeps the sessions, and `shutdown --disconnect` ends them.
+
+use std::path::Path;
+use std::process::Command as Process;
+use std::time::Duration;
+
+use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::Settings;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::Setting;
+use super::error::{Error, Outcome, ensure, ensure_says};
+use super::fixture::{PATIENCE, Site, ensure_undisturbed};
+
+const SESSIONS: u32 = 1000;
+const TUNNELS: u32 = 20;
+const ROUNDS: u32 = 5;
+/// Calls that arrive in each round, and how fast.
+const CALLS: u32 = 40;
+const CALL_RATE: f64 = 40.0;
+/// How long the calls of the last rounds may take to come up or fail.
+const SETTLE: Duration = Duration::from_secs(70);
+
+/// SIGTERM at random moments while calls arrive.
+pub fn sigterm_storm(setting: &Setting) -> Result<Outcome, Error> {
+    let mut random = StdRng::seed_from_u64(setting.seed);
+    let mut site = Site::start(setting, &Settings::default())?;
+    let plan = site.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
+    let mut simulator = site.dial(&plan, SESSIONS)?;
+    let mut slowest = Duration::ZERO;
+    for _ in 0..ROUNDS {
+        simulator.dial_paced(CALLS, CALL_RATE)?;
+        std::thread::sleep(Duration::from_millis(random.random_range(0..1500)));
+        let asked = std::time::Instant::now();
+        let status = site.node().daemon.terminate()?;
+        slowest = slowest.max(asked.elapsed());
+        ensure(status.success(), || {
+            format!("SIGTERM ended the node with {status}")
+        })?;
+        std::thread::sleep(Duration::from_millis(random.random_range(0..500)));
+        site.node().daemon.start()?;
+    }
+    let report = simulator.wait_until("the end of the set-ups", SETTLE, |report| {
+        report.sessions_pending == 0
+    })?;
+    let open = u32::try_from(report.sessions_open).unwrap_or(u32::MAX);
+    ensure(open >= SESSIONS, || {
+        format!("only {open} sessions are open: {:?}", report.losses)
+    })?;
+    ensure_undisturbed(&mut simulator, open)?;
+    Ok(Outcome::Held(format!(
+        "{ROUNDS} times, {SESSIONS} sessions lost nothing, {} calls failed meanwhile; slowest stop {:.2} s",
+        report.sessions_failed,
+        slowest.as_secs_f64()
+    )))
+}
+
+/// The loss reason of a subscriber whose CPE was notified. Such a CPE redials at once, instead of waiting for
+/// its keepalive to fail.
+const TOLD: &str = "LCP Terminate-Request";
+
+/// Runs a `holdfast` command, which must succeed and print `says`.
+fn order(setting: &Setting, socket: &Path, order: &[&str], says: &str) -> Result<(), Error> {
+    let output = Process::new(&setting.program)
+        .args(order)
+        .arg("--socket")
+        .arg(socket)
+        .output()?;
+    ensure(output.status.success(), || {
+        format!("{order:?} failed: {}", String::from_utf8_lossy(&output.stderr))
+    })?;
+    ensure_says(&String::from_utf8_lossy(&output.stdout), &[says])
+}
+
+/// `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect`.
+pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
+    let mut site = Site::start(setting, &Settings::default())?;
+    let plan = site.plan(TUNNELS, SESSIONS);
+    let mut simulator = site.dial(&plan, SESSIONS)?;
+    let socket = site.socket();
+    let tunnels = node_api::tunnels(&socket)?;
+    let first = tunnels
+        .first()
+        .ok_or_else(|| Error::Violation("there is no tunnel".into()))?;
+    let (id, its_own) = (first.tunnel_id.to_string(), u64::from(first.sessions));
+    order(
+        setting,
+        &socket,
+        &["disconnect", &id],
+        &format!("{its_own} sessions"),
+    )?;
+    simulator.wait_until("the tunnel's subscribers told", PATIENCE, |report| {
+        report.losses.get(TOLD) == Some(&its_own)
+    })?;
+    let rest = u64::from(SESSIONS) - its_own;
+    order(
+        setting,
+        &socket,
+        &["shutdown", "--disconnect"],
+        &format!("{rest} sessions disconnected"),
+    )?;
+    let ended = site.node().daemon.wait_end(PATIENCE);
+    ensure(ended.is_some_and(|status| status.success()), || {
+        format!("the node ended with {ended:?}")
+    })?;
+    let all = u64::from(SESSIONS);
+    let report = simulator.wait_until("all LACs told", PATIENCE, |report| report.sessions_lost == all)?;
+    ensure(report.losses.get(TOLD) == Some(&all), || {
+        format!("sessions ended otherwise: {:?}", report.losses)
+    })?;
+    ensure(report.control_channels_stuck == 0, || {
+        "a control channel is stuck".into()
+    })?;
+
+    site.node().daemon.start()?;
+    site.status()?;
+    let left = node_api::sessions(&socket)?;
+    ensure(left.is_empty(), || {
+        format!("{} sessions are left in the data folder", left.len())
+    })?;
+    simulator.ask(&Command::ResetMeasurements)?;
+    simulator.dial(SESSIONS, Some(200))?;
+    simulator.wait_until("all sessions up again", Duration::from_secs(30), |report| {
+        report.sessions_open == all
+    })?;
+    Ok(Outcome::Held(format!(
+        "{SESSIONS} subscribers told by LCP, none left in the data folder; all dialled again"
+    )))
+}

@@ -1,0 +1,93 @@
+//! Applies a sequence of commands to the session table and to the state that the daemon derives from it.
+//!
+//! Nothing may panic, whatever the rows contain. As long as the rows are ones that an owner could write, three nodes
+//! must also derive the same state: one that applies every entry, one that only installs snapshots, and one that
+//! starts at the end.
+
+mod node;
+mod rows;
+mod script;
+
+use std::time::Duration;
+
+use holdfast_cluster::log::MemoryLog;
+use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
+use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::engine::{Step, TableEngine};
+
+use self::node::Node;
+use self::script::Script;
+use super::table::same_after_snapshot;
+
+const ME: NodeId = NodeId::new(1);
+
+/// Flags in the first byte of a step: the log entry continues, or the second node installs a snapshot after it.
+const SAME_ENTRY: u8 = 0x80;
+const SNAPSHOT: u8 = 0x40;
+
+/// Each four bytes are one step; see [`Script::step`].
+pub fn run(input: &[u8]) {
+    play(input);
+}
+
+fn play(input: &[u8]) -> Table {
+    let (replica, _) =
+        Replica::open(ReplicaConfig::single(ME, 1), MemoryLog::new()).expect("an empty log opens");
+    let (applying, forwarding) = Node::start(replica.table());
+    let (lagging, mut installer) = Node::start(replica.table());
+    let mut engine = applying.engine(replica, forwarding);
+    let mut script = Script::new();
+    for &[operation, target, a, b] in input.as_chunks().0 {
+        script.step(operation & !(SAME_ENTRY | SNAPSHOT), target, [a, b]);
+        if operation & SAME_ENTRY == 0 {
+            commit(&mut engine, &mut script);
+        }
+        if operation & SNAPSHOT != 0 {
+            let table = same_after_snapshot(engine.replica().table());
+            installer.replace(now(&table), &table);
+        }
+    }
+    commit(&mut engine, &mut script);
+    let table = same_after_snapshot(engine.replica().table());
+    installer.replace(now(&table), &table);
+    let (started, _) = Node::start(&table);
+    let [applied, installed, rebuilt] = [applying, lagging, started].map(|node| node.summary(&table));
+    if script.is_plausible() {
+        for (other, how) in [(rebuilt, "a restart"), (installed, "a snapshot")] {
+            let differences = Vec::from_iter(applied.symmetric_difference(&other));
+            assert!(
+                differences.is_empty(),
+                "{how} changes the derived state: {differences:#?}"
+            );
+        }
+    }
+    table
+}
+
+fn commit(engine: &mut TableEngine, script: &mut Script) {
+    for command in script.take_commands() {
+        engine.propose(ReplyTo::Nobody, command);
+    }
+    while !engine.is_idle() {
+        let now = now(engine.replica().table());
+        engine.replica_mut().exchange().expect("the log is in memory");
+        while !matches!(engine.step(now).expect("the entry decodes"), Step::Idle) {}
+        engine.attach_circuits(now, None);
+        engine.update_routes();
+        engine.publish();
+    }
+}
+
+fn now(table: &Table) -> Duration {
+    Duration::from_millis(table.now_ms())
+}
+
+#[cfg(test)]
+mod tests {
+    /// A script whose commands are all refused would find nothing.
+    #[test]
+    fn a_script_opens_sessions() {
+        let table = super::play(&[0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0x20, 1, 2, 1, 0x21, 2]);
+        assert_eq!((table.session_count(), table.outbox_len()), (2, 2));
+    }
+}

@@ -1,0 +1,127 @@
+//! Invariants that a cluster must satisfy under any fault. Each file has one, and the simulation checks them
+//! after every step.
+
+mod accounting;
+mod acknowledged;
+mod addresses;
+mod billing;
+mod counters;
+mod durable;
+mod frame_delivery;
+pub mod leftovers;
+mod mppe_keys;
+mod no_unexpected_exit;
+mod one_sided_sessions;
+mod open_rows;
+mod payload;
+mod ppp_negotiation;
+mod radius_authorization;
+mod raft;
+mod reachability;
+mod receive_state;
+mod redial;
+mod relayed;
+mod ride_through;
+pub mod service;
+mod session_survival;
+mod trunk;
+mod unique;
+
+pub use self::ride_through::AUDIT;
+use crate::sim::{Fact, World};
+
+/// A violated invariant.
+#[derive(Debug)]
+pub struct Violation {
+    /// The invariant's name.
+    pub invariant: &'static str,
+    /// Description of the violation.
+    pub what: String,
+}
+
+/// An invariant. It receives every `Fact` in order, and may inspect the simulation's state after the step.
+trait Invariant {
+    const NAME: &'static str;
+
+    /// # Errors
+    /// Describes the violation.
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String>;
+}
+
+/// The state of all invariant checks.
+#[derive(Debug, Default)]
+pub struct Invariants {
+    alive: no_unexpected_exit::Alive,
+    raft: raft::Raft,
+    durable: durable::Durable,
+    opened: open_rows::Opened,
+    negotiated: ppp_negotiation::Negotiated,
+    acknowledged: acknowledged::Acknowledged,
+    payload: payload::Payload,
+    receive_state: receive_state::ReceiveState,
+    unique: unique::Unique,
+    redial: redial::Redial,
+    relayed: relayed::Relayed,
+    ride_through: ride_through::RideThrough,
+    subscriber: frame_delivery::Subscriber,
+    addresses: addresses::Addresses,
+    accounting: accounting::Accounting,
+    bills: billing::Bills,
+    counters: counters::Counters,
+    kept: session_survival::Kept,
+    keys: mppe_keys::Keys,
+    judged: radius_authorization::Judged,
+    half_dead: one_sided_sessions::HalfDead,
+    trunk: trunk::Trunk,
+    ways: reachability::Ways,
+}
+
+impl Invariants {
+    /// Checks all invariants against the events of one step.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn check(&mut self, world: &World, facts: &[Fact]) -> Result<(), Violation> {
+        for fact in facts {
+            one(&mut self.alive, world, fact)?;
+            one(&mut self.raft, world, fact)?;
+            one(&mut self.durable, world, fact)?;
+            one(&mut self.opened, world, fact)?;
+            one(&mut self.negotiated, world, fact)?;
+            one(&mut self.acknowledged, world, fact)?;
+            one(&mut self.payload, world, fact)?;
+            one(&mut self.receive_state, world, fact)?;
+            one(&mut self.unique, world, fact)?;
+            one(&mut self.redial, world, fact)?;
+            one(&mut self.relayed, world, fact)?;
+            one(&mut self.ride_through, world, fact)?;
+            one(&mut self.subscriber, world, fact)?;
+            one(&mut self.addresses, world, fact)?;
+            one(&mut self.accounting, world, fact)?;
+            one(&mut self.bills, world, fact)?;
+            one(&mut self.counters, world, fact)?;
+            one(&mut self.kept, world, fact)?;
+            one(&mut self.keys, world, fact)?;
+            one(&mut self.judged, world, fact)?;
+            one(&mut self.half_dead, world, fact)?;
+            one(&mut self.trunk, world, fact)?;
+            one(&mut self.ways, world, fact)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the conditions that must hold at the end of a run, once the cluster is idle.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn finish(&self, world: &World) -> Result<(), Violation> {
+        self.accounting.finish(world)
+    }
+}
+
+fn one<I: Invariant>(invariant: &mut I, world: &World, fact: &Fact) -> Result<(), Violation> {
+    invariant.check(world, fact).map_err(|what| Violation {
+        invariant: I::NAME,
+        what,
+    })
+}

@@ -1,0 +1,66 @@
+//! Invariant: no MPPE key encrypts two packets, and the key jump at a change of owner is small enough for the
+//! subscriber to follow.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use holdfast_dataplane::mppe::Chain;
+
+use super::Invariant;
+use crate::sim::{Fact, World};
+
+/// Linux treats a packet that is further ahead as a late one.
+const JUMP_MAX: u64 = 2_048;
+
+/// The used ranges of packet numbers, by start key.
+#[derive(Debug, Default)]
+pub(super) struct Keys(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
+
+impl Invariant for Keys {
+    const NAME: &'static str = "keys";
+
+    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+        match fact {
+            Fact::KeysUsed { from, until } => self.add(from, *until),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Keys {
+    fn add(&mut self, from: &Chain, until: u64) -> Result<(), String> {
+        let (used, new) = (
+            self.0.entry(from.to_bytes()[..16].to_vec()).or_default(),
+            from.next()..until,
+        );
+        if let Some(old) = used.iter().find(|old| old.start < new.end && new.start < old.end) {
+            return Err(format!("the keys {new:?} are used again after {old:?}"));
+        }
+        let last = used.iter().map(|old| old.end).max().unwrap_or(0);
+        if new.start >= last + JUMP_MAX {
+            return Err(format!("the keys jump from {last} to {}", new.start));
+        }
+        match used.iter_mut().find(|old| old.end == new.start) {
+            Some(old) => old.end = new.end,
+            None => used.push(new),
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reused_key_and_a_long_jump_are_violations() {
+        let mut keys = Keys::default();
+        let mut add = |start, from, until| {
+            let mut chain = Chain::new(&[start; 16]);
+            chain.advance_to(from);
+            keys.add(&chain, until).is_ok()
+        };
+        assert!(add(1, 0, 40) && add(1, 600, 640) && add(1, 40, 80) && add(2, 0, 40));
+        assert!(!add(1, 79, 90) && !add(1, 640 + JUMP_MAX, 3_000));
+    }
+}

@@ -1,0 +1,81 @@
+//! Invariant: no session exists on only one side, LAC or LNS, for more than about 90 seconds.
+//!
+//! Each side detects the loss through its own HELLOs, after 31 s without a reply. Time therefore accumulates
+//! only while no fault is active. It restarts when the tunnel gets a new generation, because the new owner
+//! restarts its timers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_cluster::Life;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_protocol::SessionIds;
+
+use super::{AUDIT, Invariant};
+use crate::sim::{Fact, World};
+
+/// A LAC whose StopCCN was lost keeps acknowledging for 31 s. The next HELLO follows within 20 s, and times
+/// out after another 31 s.
+const LONGEST: Duration = Duration::from_secs(95);
+/// How often the two sides are compared.
+const LOOK: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct HalfDead {
+    looked: Duration,
+    /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
+    halves: BTreeMap<SessionIds, (Life, Duration)>,
+}
+
+impl Invariant for HalfDead {
+    const NAME: &'static str = "half-dead";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        let passed = world.now().saturating_sub(self.looked);
+        if !matches!(fact, Fact::Turn { .. }) || passed < LOOK {
+            return Ok(());
+        }
+        self.looked = world.now();
+        let Some(table) = world.furthest_table() else {
+            return Ok(());
+        };
+        let rows = table
+            .tunnels()
+            .flat_map(|(id, tunnel)| tunnel.sessions().map(move |(session, row)| ((id, session), row)));
+        let open: BTreeSet<SessionIds> = rows
+            // Site-to-site tunnels have no subscriber, and are checked separately.
+            .filter(|(_, row)| row.is_open() && SessionKind::of(row).has_subscriber())
+            .map(|(key, _)| key)
+            .collect();
+        let online: BTreeSet<SessionIds> = world
+            .lacs()
+            .iter()
+            .flat_map(|lac| lac.online().map(|(tunnel, session, _)| (tunnel, session)))
+            .collect();
+        let passed = if world.is_calm() { passed } else { Duration::ZERO };
+        let halves = open.symmetric_difference(&online).map(|key| {
+            let life = table
+                .tunnel(key.0)
+                .map_or_else(Life::default, |found| table.current_life(found.row()));
+            let known = self.halves.get(key).filter(|(known, _)| *known == life);
+            (
+                *key,
+                (life, known.map_or(Duration::ZERO, |(_, time)| *time) + passed),
+            )
+        });
+        self.halves = halves.collect();
+        let longest = |ids: &SessionIds| LONGEST + AUDIT * u32::from(world.discarded().contains(&ids.0));
+        match self.halves.iter().find(|(ids, (_, time))| *time > longest(ids)) {
+            None => Ok(()),
+            Some(((tunnel, session), _)) => {
+                let side = match open.contains(&(*tunnel, *session)) {
+                    true => "its row is open and nobody is online",
+                    false => "its subscriber is online and has no open row",
+                };
+                Err(format!(
+                    "session {tunnel}/{session} is half dead for {LONGEST:?}: {side}"
+                ))
+            }
+        }
+    }
+}

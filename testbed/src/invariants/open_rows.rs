@@ -1,0 +1,90 @@
+//! Invariant: a subscriber whose interface is up has an open row with the same address, and no row opens
+//! without a successful login.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use holdfast_cluster::Effect;
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_protocol::SessionIds;
+
+use super::Invariant;
+use crate::sim::{Fact, World};
+
+#[derive(Debug, Default)]
+pub(super) struct Opened {
+    /// The address of every row that has been open. IDs are reused only after a hold-down.
+    opened: BTreeMap<SessionIds, Ipv4Addr>,
+    granted: BTreeSet<(SessionIds, Ipv4Addr)>,
+}
+
+impl Invariant for Opened {
+    const NAME: &'static str = "opened";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        match fact {
+            Fact::Granted {
+                tunnel,
+                session,
+                address,
+            } => {
+                self.granted.insert(((*tunnel, *session), *address));
+                Ok(())
+            }
+            Fact::Effect {
+                effect:
+                    Effect::SessionChanged {
+                        tunnel,
+                        session,
+                        row,
+                        after_open: true,
+                        ..
+                    },
+                ..
+            } => match SessionKind::of(row) {
+                SessionKind::Terminated => self.row_opens((*tunnel, *session), row),
+                SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet => Ok(()),
+            },
+            // A switched session gets its address from the next LNS.
+            Fact::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
+            Fact::ClientUp {
+                tunnel,
+                session,
+                address,
+                serial,
+                ..
+            } => match self.opened.get(&(*tunnel, *session)) {
+                Some(known) if known == address => Ok(()),
+                known => Err(format!(
+                    "call {serial} is up with {address}, its row {tunnel}/{session} was open with {known:?}"
+                )),
+            },
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Opened {
+    fn row_opens(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
+        let address = row
+            .ppp
+            .as_ref()
+            .and_then(|ppp| ppp.addresses.first())
+            .and_then(|prefix| {
+                let octets: [u8; 4] = prefix.address.as_slice().try_into().ok()?;
+                Some(Ipv4Addr::from(octets))
+            });
+        let Some(address) = address else {
+            return Err(format!("row {}/{} is open without an address", key.0, key.1));
+        };
+        self.opened.insert(key, address);
+        match self.granted.contains(&(key, address)) {
+            true => Ok(()),
+            false => Err(format!(
+                "row {}/{} opens with {address}, which nobody granted",
+                key.0, key.1
+            )),
+        }
+    }
+}

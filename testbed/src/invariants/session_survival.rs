@@ -1,0 +1,171 @@
+//! Invariant: an established session is lost only if its LAC timed out or a disconnect was requested, and a
+//! LAC times out only during a fault. Quorum loss does not justify a timeout while a node that can ride
+//! through is reachable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_cluster::Effect;
+use holdfast_cluster::records::{TunnelRow, TunnelState};
+
+use super::Invariant;
+use crate::sim::{CallNumber, Fact, Loss, World, remote_lns};
+
+/// How long a LAC retransmits before it gives up: 1, 2, 4, 8, 8 and 8 s.
+const CYCLE: Duration = Duration::from_secs(31);
+/// A LAC retransmits at least every 8 s, so it must get a reply during a fault-free period of this length.
+const CALM: Duration = Duration::from_secs(10);
+/// The required fault-free period on a lossy network.
+const CALM_LOSSY: Duration = Duration::from_secs(26);
+/// The longest HELLO interval of any node, LAC or remote LNS.
+const LONGEST_HELLO: Duration = Duration::from_secs(20);
+/// Maximum round-trip time of an echo.
+const ROUND_TRIP: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Kept {
+    /// For each peer, when one side last gave up a tunnel or link legitimately. The other side detects that
+    /// later.
+    given_up: BTreeMap<usize, Duration>,
+    /// Calls for which a Disconnect request was sent.
+    disconnected: BTreeSet<CallNumber>,
+    /// When a node last discarded a message.
+    discarded_at: Option<Duration>,
+}
+
+impl Kept {
+    fn may_give_up(&self, world: &World) -> bool {
+        // A skip over discarded messages needs three copies of a message, and a fault may have left the peer
+        // fewer retransmissions.
+        let needs_skip = self
+            .discarded_at
+            .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * CYCLE);
+        let enough = match () {
+            () if needs_skip => CYCLE,
+            () if world.is_lossy() => CALM_LOSSY,
+            () => CALM,
+        };
+        world.longest_calm(CYCLE) < enough
+    }
+
+    fn note_given_up(&mut self, peer: usize, at: Duration) {
+        let latest = self.given_up.entry(peer).or_default();
+        *latest = at.max(*latest);
+    }
+}
+
+impl Invariant for Kept {
+    const NAME: &'static str = "kept";
+
+    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+        let knew = |lac: &usize| {
+            let given_up = self.given_up.get(lac);
+            given_up.is_some_and(|at| may_be_unnoticed(*at, world))
+        };
+        match fact {
+            Fact::Effect {
+                effect: Effect::TunnelChanged { row, .. },
+                ..
+            } if row.state() != TunnelState::Established && self.may_give_up(world) => {
+                lac_of(row)
+                    .into_iter()
+                    .for_each(|lac| self.note_given_up(lac, world.now()));
+                Ok(())
+            }
+            Fact::EchoesLost { line } if each_echo_met_a_fault(world) => {
+                self.note_given_up(far_end(*line), world.now());
+                Ok(())
+            }
+            // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
+            // later.
+            Fact::FarGaveUp { line } if self.may_give_up(world) => {
+                self.note_given_up(far_end(*line), world.now() + remote_lns::MOURNING);
+                Ok(())
+            }
+            Fact::TunnelLost {
+                lac,
+                loss: Loss::GaveUp,
+                ..
+            } if world.lacs()[*lac]
+                .tunnel()
+                .is_some_and(|tunnel| world.protects(tunnel)) =>
+            {
+                Err(format!(
+                    "LAC {lac} gave up a tunnel that ride-through must keep alive"
+                ))
+            }
+            Fact::RideThroughReply { .. } => {
+                self.discarded_at = Some(world.now());
+                // A partitioned minority keeps answering for a tunnel that the majority has given up.
+                for at in self
+                    .given_up
+                    .values_mut()
+                    .filter(|at| may_be_unnoticed(**at, world))
+                {
+                    *at = world.now().max(*at);
+                }
+                Ok(())
+            }
+            Fact::DisconnectOrdered { serial } => {
+                self.disconnected.insert(*serial);
+                Ok(())
+            }
+            Fact::ClientDown { lac, serial, loss } => match loss {
+                Loss::Terminated | Loss::Cleared(_) if self.disconnected.contains(serial) => Ok(()),
+                Loss::Wanted => Ok(()),
+                Loss::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
+                // A switched session ends when its call to the next LNS is lost.
+                Loss::Cleared(_)
+                    if world
+                        .next_lns(*lac)
+                        .is_some_and(|next| self.may_give_up(world) || knew(&far_end(next.line))) =>
+                {
+                    Ok(())
+                }
+                _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
+            },
+            // Either end may have given up first.
+            Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&far_end(*line)) => {
+                Err(format!("line {line} is lost: {loss:?}"))
+            }
+            Fact::TunnelLost {
+                lac,
+                loss: Loss::GaveUp,
+                ..
+            } if !self.may_give_up(world) && !knew(lac) => Err(format!(
+                "LAC {lac} got no answer for {CYCLE:?}, although all was well"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// An idle peer notices that its tunnel was given up only when its next HELLO gets no answer.
+fn may_be_unnoticed(given_up_at: Duration, world: &World) -> bool {
+    given_up_at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now()
+}
+
+/// Returns the index of a tunnel's LAC, which is the last octet of its address.
+fn lac_of(row: &TunnelRow) -> Option<usize> {
+    match row.peer.as_ref()?.to_std()?.ip() {
+        IpAddr::V4(address) => Some(address.octets()[3].into()),
+        IpAddr::V6(_) => None,
+    }
+}
+
+/// Returns the peer index of a site's remote LNS. As for LACs, it is the last octet of the address.
+fn far_end(line: usize) -> usize {
+    match remote_lns::address(line).ip() {
+        IpAddr::V4(address) => address.octets()[3].into(),
+        IpAddr::V6(_) => line,
+    }
+}
+
+/// Whether each recent echo coincided with a fault. Echoes are not retransmitted, so short faults are enough
+/// to lose them all.
+fn each_echo_met_a_fault(world: &World) -> bool {
+    let mut sent = (1..=remote_lns::ECHO_FAILURES)
+        .map(|ago| world.now().saturating_sub(remote_lns::ECHO_INTERVAL * ago));
+    sent.all(|at| !world.was_calm(at, at + ROUND_TRIP))
+}

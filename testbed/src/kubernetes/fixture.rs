@@ -1,0 +1,134 @@
+//! The test fixture of the Kubernetes scenarios: an installed chart with subscribers that measure each
+//! operation.
+
+use std::time::{Duration, Instant};
+
+use holdfast_host::command::own_program;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Command, Plan, Simulator};
+
+use super::Place;
+use super::isp_network::{ANYCAST, CORE, LAC, LACS, Outside};
+use super::release::{PASSWORD, Release, SECRET};
+
+const DIAL: Duration = Duration::from_secs(60);
+/// Timeout of the liveness check after each operation.
+const CHECK: Duration = Duration::from_secs(35);
+/// Extra observation time after an operation, to catch delayed effects.
+const AFTER: Duration = Duration::from_secs(3);
+const TUNNELS: u32 = 20;
+const PING_MS: u64 = 20;
+
+/// An installed chart with its network and subscribers.
+#[derive(Debug)]
+pub struct Stage {
+    simulator: Simulator,
+    pub release: Release,
+    pub destroy: Option<String>,
+    /// Must be dropped after the simulator, which runs in its namespace.
+    _outside: Outside,
+    /// Sessions lost and renegotiated before the current operation.
+    before: (u64, u64),
+    seen: Vec<Seen>,
+}
+
+/// The effect of one operation on the subscribers.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    pub what: String,
+    /// Sessions that were lost or are unresponsive.
+    pub lost: u64,
+    pub renegotiated: u64,
+    pub longest_gap_ms: f64,
+    pub seconds: f64,
+}
+
+impl Seen {
+    /// Whether no session was lost or renegotiated. A traffic gap is allowed.
+    pub fn is_nothing(&self) -> bool {
+        self.lost == 0 && self.renegotiated == 0
+    }
+}
+
+impl Stage {
+    /// Installs the chart and has all subscribers dial in.
+    pub fn open(mut release: Release, place: &Place, sessions: u32) -> Result<Self> {
+        let nodes: Vec<_> = release.nodes.values().copied().collect();
+        let outside = Outside::build(&place.router, &nodes)?;
+        let begun = Instant::now();
+        release.install(outside.router)?;
+        release.settle(3)?;
+        let plan = Plan {
+            target: (ANYCAST, 1701).into(),
+            lacs: LACS,
+            source: LAC.into(),
+            many_sources: true,
+            tunnels: TUNNELS,
+            sessions,
+            user: "subscriber".to_owned(),
+            password: PASSWORD.to_owned(),
+            secret: Some(SECRET.to_owned()),
+            ..Plan::default()
+        };
+        let mut simulator =
+            Simulator::spawn_by(outside.lac.command(own_program()), &plan).map_err(Error::unmet)?;
+        simulator.dial(sessions, Some(50)).map_err(Error::unmet)?;
+        let all = u64::from(sessions);
+        simulator
+            .wait_until("all sessions up", DIAL, |report| report.sessions_open == all)
+            .map_err(Error::unmet)?;
+        let ping = Command::Ping {
+            interval_ms: PING_MS,
+            host: Some(CORE),
+            fast_sessions: 0,
+            fast_interval_us: 0,
+        };
+        simulator.ask(&ping).map_err(Error::unmet)?;
+        let mut stage = Self {
+            simulator,
+            release,
+            destroy: place.destroy.clone(),
+            _outside: outside,
+            before: (0, 0),
+            seen: Vec::new(),
+        };
+        println!(
+            "installed, and {sessions} subscribers are in: {} s",
+            begun.elapsed().as_secs()
+        );
+        stage.watch("nothing, for comparison", |_| {
+            std::thread::sleep(AFTER);
+            Ok(())
+        })?;
+        Ok(stage)
+    }
+
+    /// Runs an operation and records its effect on the subscribers.
+    pub fn watch(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let begun = Instant::now();
+        self.simulator.ask(&Command::Mark).map_err(Error::unmet)?;
+        action(self)?;
+        let seconds = begun.elapsed().as_secs_f64();
+        std::thread::sleep(AFTER);
+        let report = self.simulator.report().map_err(Error::unmet)?;
+        let since = report.since_mark.clone().unwrap_or_default();
+        let checked = self.simulator.check(CHECK).map_err(Error::unmet)?;
+        let (lost, renegotiated) = self.before;
+        self.before = (report.sessions_lost, report.sessions_renegotiated);
+        let seen = Seen {
+            what: what.to_owned(),
+            lost: report.sessions_lost - lost + checked.sessions_silent(),
+            renegotiated: report.sessions_renegotiated - renegotiated,
+            longest_gap_ms: since.slow_gaps_ms.iter().copied().fold(0.0, f64::max),
+            seconds,
+        };
+        println!("  {seen:?}");
+        self.seen.push(seen);
+        Ok(())
+    }
+
+    /// Tears the fixture down and returns the results of all operations.
+    pub fn close(mut self) -> Vec<Seen> {
+        std::mem::take(&mut self.seen)
+    }
+}

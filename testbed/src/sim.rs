@@ -1,0 +1,32 @@
+//! A deterministic simulation of nodes, LACs with subscribers, and the router between them, in virtual time and with faults that a seed
+//! chooses.
+//!
+//! Each node runs the daemon's own engines ([`runtime`]) over a simulated network and disk. The properties in [`crate::invariants`] are
+//! checked after every step. A failure names its seed, and the seed reproduces it.
+
+mod command;
+mod configuration;
+mod event_queue;
+mod facts;
+mod faults;
+mod lac;
+mod links;
+mod network;
+mod node;
+mod panics;
+pub mod remote_lns;
+mod rng;
+mod run;
+pub mod runtime;
+mod setup;
+mod world;
+
+pub use command::Options;
+pub use configuration::is_of_radius;
+pub use facts::{Billing, CallNumber, Fact, Loss};
+pub use holdfast_planted_bugs::Bug;
+pub use links::Side;
+pub use node::Machine;
+pub use run::{Failure, Run, run};
+pub use setup::{Setup, Weather};
+pub use world::{Cycle, Sickness, World};

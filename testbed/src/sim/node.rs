@@ -1,0 +1,23 @@
+//! A simulated node: the daemon's engines ([`super::runtime`]), and simulated versions of the threads around
+//! them.
+
+mod accounting;
+mod cluster;
+mod counter_exchange;
+mod counters;
+mod health;
+mod machine;
+mod operator_commands;
+mod panics_and_coa;
+mod process;
+mod radius;
+mod reachability;
+mod reclaim;
+mod table;
+pub mod trunks;
+mod wire;
+
+pub use machine::{Arrival, Death, Machine};
+pub use process::{Out, Process};
+pub use reachability::Routes;
+pub use wire::Wire;

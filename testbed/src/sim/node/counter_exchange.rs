@@ -1,0 +1,247 @@
+//! The exchange of counters between members, with queries for Stops and Interim-Updates, and one unreliable disk.
+//!
+//! Only runs with [`Setup::billing`](crate::sim::Setup::billing) have it. The others use the previous release's reports.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_runtime::peers::limits::SILENCE_MAX;
+use holdfast_runtime::traffic::counter_files::Figures;
+use holdfast_runtime::traffic::exchange::{Peer, Query};
+use holdfast_runtime::traffic::tally::{Incarnation, total};
+use holdfast_runtime::traffic::{Sums, Totals};
+
+use super::process::Process;
+use super::wire::Wire;
+use crate::sim::facts::{Billing, Fact};
+
+/// This node's counter files are often cut short, and its disk is often too full for them.
+pub const UNRELIABLE_DISK: u64 = 1;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
+/// Far more often than a server could ask for, so that most failovers fall between two close records.
+const INTERIM_TICKS: u64 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) has_begun: bool,
+    is_disk_full: bool,
+    heard_at: BTreeMap<u64, Duration>,
+    reported: Sums,
+    swept_at: Duration,
+    pending: Vec<(Duration, Query, Purpose)>,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    /// The Stop's number and session, and the nodes that have closed it.
+    Stop(u64, String, Vec<u64>),
+    Interims(Vec<(String, Totals)>),
+}
+
+impl Process {
+    /// Reads the files once the process has its incarnation.
+    pub(super) fn begin_counting(&mut self) {
+        let number = self.runtime.shared.table.published().incarnation();
+        if self.counters.state.has_begun || number == 0 {
+            return;
+        }
+        if self.id == UNRELIABLE_DISK {
+            self.counters.state.is_disk_full = self.dice.happens(300);
+            for text in self.counters.files.lock().iter_mut() {
+                text.truncate(self.dice.index(text.len() * 3 / 2 + 1));
+            }
+        }
+        self.counters.restore((
+            self.node(),
+            Incarnation {
+                generation: 0,
+                number,
+            },
+        ));
+        self.counters.state.has_begun = true;
+        self.billing(Billing::Began);
+    }
+
+    /// A stream that was silent for long has been connected again, and may have lost messages.
+    pub(super) fn note_stream(&mut self, from: u64) {
+        let before = self.counters.state.heard_at.insert(from, self.now);
+        if self.counters.is_billing && before.is_none_or(|at| at + SILENCE_MAX < self.now) {
+            self.send(NodeId::new(from), Wire::Connected);
+        }
+    }
+
+    pub(super) fn on_tallies(&mut self, from: NodeId, message: &[u8]) {
+        let handled = self.counters.exchange.handle_message(self.now, from, message);
+        for reply in handled.expect("a node has encoded it").replies {
+            self.send(from, Wire::Tallies(reply));
+        }
+    }
+
+    /// One round of the daemon's checkpoint.
+    pub(super) fn report_and_write(&mut self, ids: &[String]) {
+        let (exchange, peers) = (self.counters.exchange.clone(), self.peers());
+        exchange
+            .freshness
+            .expect(self.now, &peers, self.cluster.isolation_limit + 2 * INTERVAL);
+        let plan = exchange.plan(self.now, &peers);
+        let Figures { text, others, sums } = self.counters.figures(ids);
+        let before = std::mem::take(&mut self.counters.state.reported);
+        for (peer, scope) in &plan.recipients {
+            for message in exchange.report(&plan, *scope, &sums, &before) {
+                self.send(peer.node, Wire::Tallies(message));
+            }
+        }
+        if !self.counters.state.is_disk_full {
+            *self.counters.files.lock() = [text, others];
+        }
+        if self.id != UNRELIABLE_DISK {
+            self.show_counters(&sums);
+            for id in ids {
+                let tally = exchange.reports.tally(id);
+                let by_node = tally
+                    .by_node()
+                    .map(|parts| (parts[0].node.get(), total(parts).rx_octets))
+                    .collect();
+                self.billing(Billing::Stored {
+                    id: id.clone(),
+                    by_node,
+                });
+            }
+        }
+        if self.now >= self.counters.state.swept_at + SWEEP_INTERVAL {
+            self.counters.state.swept_at = self.now;
+            exchange.reports.retain(|id| sums.get(id).is_some());
+            if exchange.take_settled() {
+                exchange.reports.compact();
+            }
+        }
+        self.counters.state.reported = sums;
+    }
+
+    pub(super) fn query_stop(&mut self, sequence: u64, id: String) {
+        let peers = self.peers().into_iter().map(|peer| peer.node.get());
+        let closed = peers
+            .filter(|node| self.counters.closed_before(*node) > sequence)
+            .chain([self.id])
+            .collect();
+        self.query(vec![id.clone()], Purpose::Stop(sequence, id, closed));
+    }
+
+    pub(super) fn query_interims(&mut self) {
+        let is_counting = self
+            .counters
+            .state
+            .pending
+            .iter()
+            .any(|(.., purpose)| matches!(purpose, Purpose::Interims(_)));
+        let has_lease = self.liveness.fresh_until().is_none_or(|until| until > self.now);
+        if !self.ticks.is_multiple_of(INTERIM_TICKS) || is_counting || !has_lease {
+            return;
+        }
+        let own = self
+            .replica()
+            .table()
+            .tunnels()
+            .filter(|(tunnel, _)| self.owns(tunnel.group()));
+        let open = own
+            .flat_map(|(_, tunnel)| tunnel.sessions())
+            .filter(|(_, row)| row.is_open());
+        let ids: Vec<_> = open.map(|(_, row)| row.acct_session_id.clone()).collect();
+        let propose = |id: &String| {
+            let shown = self.counters.state.reported.get(id).unwrap_or_default().shown;
+            (id.clone(), self.counters.exchange.reports.bill(id, shown))
+        };
+        let proposed = ids.iter().map(propose).collect();
+        self.query(ids, Purpose::Interims(proposed));
+    }
+
+    /// Ends the queries that are answered or late. Returns the Stops among them, and whether a majority has answered.
+    pub(super) fn finish_queries(&mut self) -> Vec<(u64, bool)> {
+        let (exchange, now, mut stops) = (self.counters.exchange.clone(), self.now, Vec::new());
+        let pending = &mut self.counters.state.pending;
+        let over: Vec<_> = pending
+            .extract_if(.., |(until, query, _)| {
+                *until <= now || exchange.is_answered(query)
+            })
+            .collect();
+        for (_, query, purpose) in over {
+            let answered = query.recipients().filter(|_| exchange.is_answered(&query));
+            let heard: Vec<_> = answered.map(NodeId::get).chain([self.id]).collect();
+            match (purpose, exchange.finish(query)) {
+                (Purpose::Stop(sequence, id, closed), true) => {
+                    let octets = self.counters.all(&id).rx_octets;
+                    self.billing(Billing::Stop {
+                        id,
+                        octets,
+                        heard,
+                        closed,
+                    });
+                    stops.push((sequence, true));
+                }
+                (Purpose::Stop(sequence, ..), false) => stops.push((sequence, false)),
+                (Purpose::Interims(mut proposed), has_majority) => {
+                    proposed
+                        .retain(|(id, totals)| has_majority && exchange.reports.tally(id).billed == *totals);
+                    for (id, totals) in proposed {
+                        self.billing(Billing::Interim {
+                            id,
+                            octets: totals.rx_octets,
+                            heard: heard.clone(),
+                        });
+                    }
+                }
+            }
+        }
+        stops
+    }
+
+    pub(super) fn billing(&mut self, what: Billing) {
+        self.fact(Fact::Billing { node: self.id, what });
+    }
+
+    fn query(&mut self, ids: Vec<String>, purpose: Purpose) {
+        let (query, messages) = self
+            .counters
+            .exchange
+            .query(self.peers(), ids.iter().map(String::as_str));
+        for node in query.recipients() {
+            messages
+                .iter()
+                .for_each(|message| self.send(node, Wire::Tallies(message.clone())));
+        }
+        self.billing(Billing::Asked {
+            ids,
+            is_for_stop: matches!(purpose, Purpose::Stop(..)),
+        });
+        self.counters
+            .state
+            .pending
+            .push((self.now + QUERY_TIMEOUT, query, purpose));
+    }
+
+    fn peers(&self) -> Vec<Peer> {
+        let members = self.replica().members();
+        let peer = |node: NodeId| {
+            let heard_at = self.counters.state.heard_at.get(&node.get());
+            let is_heard = heard_at.is_some_and(|at| self.now <= *at + SILENCE_MAX);
+            Peer {
+                node,
+                is_connected: is_heard,
+                is_heard,
+                is_legacy: false,
+                votes: members.voters.contains(&node),
+                forwards: !self.witnesses.contains(&node),
+            }
+        };
+        members
+            .all()
+            .into_iter()
+            .filter(|node| *node != self.node())
+            .map(peer)
+            .collect()
+    }
+}

@@ -1,0 +1,91 @@
+//! Executes operator commands on a simulated node, one step at a time as the daemon does: add or remove a
+//! member, drain, rebalance and transfer the leadership.
+
+use holdfast_cluster::NodeId;
+use holdfast_cluster::commands::Move;
+use holdfast_cluster::liveness::most_able;
+use holdfast_cluster::replica::MemberChange;
+use holdfast_runtime::members::placement::{Moves, check_removal, plan_moves};
+
+use super::process::Process;
+use super::table::Input;
+
+impl Process {
+    /// Takes the next step to add a voter: adds the node as a learner, then promotes it when it has caught
+    /// up. Call on the leader. Returns `true` when done.
+    pub fn add_member(&mut self, node: u64) -> bool {
+        let group = self.replica().members();
+        if group.voters.contains(&NodeId::new(node)) && !group.is_joint() {
+            return true;
+        }
+        if !group.contains(NodeId::new(node)) {
+            self.inbox
+                .push_back(Input::Members(MemberChange::Learner(NodeId::new(node))));
+        } else if self.replica().has_caught_up(NodeId::new(node)) {
+            self.inbox
+                .push_back(Input::Members(MemberChange::Voter(NodeId::new(node))));
+        }
+        self.drain();
+        false
+    }
+
+    /// Takes the next step to remove a member: moves its groups, transfers its leadership, then removes it.
+    /// Call on the leader. Returns `true` when done.
+    pub fn remove_member(&mut self, node: u64) -> bool {
+        let group = self.replica().members();
+        if !group.contains(NodeId::new(node)) {
+            return true;
+        }
+        let is_alive = |voter| self.liveness.is_alive(voter);
+        if check_removal(&group.voters, NodeId::new(node), is_alive).is_err() {
+            return false;
+        }
+        if self.groups.iter().any(|group| group.owner == NodeId::new(node)) {
+            self.move_groups(Some(node), None);
+        } else if node == self.id {
+            self.pass_lead();
+        } else {
+            self.inbox
+                .push_back(Input::Members(MemberChange::Remove(NodeId::new(node))));
+            self.drain();
+        }
+        false
+    }
+
+    /// Drains node `from`, or returns node `to` its share of the groups. With neither, rebalances all nodes.
+    pub fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
+        let (from, to) = (from.map(NodeId::new), to.map(NodeId::new));
+        let shares = self.replica().table().shares();
+        self.propose_moves(plan_moves(&shares, &self.eligible_owners(from), from, to));
+        self.drain();
+    }
+
+    /// The members that can take groups from `from`.
+    pub(super) fn eligible_owners(&self, from: Option<NodeId>) -> Vec<NodeId> {
+        let group = self.replica().members();
+        let can_own = |node: &NodeId| group.voters.contains(node) && !self.witnesses.contains(node);
+        let mut owners: Vec<NodeId> = self.liveness.alive().into_keys().filter(can_own).collect();
+        owners.retain(|node| from != Some(*node));
+        most_able(owners, &self.liveness.services())
+    }
+
+    pub(super) fn propose_moves(&mut self, moves: Moves) {
+        for (to, groups) in moves {
+            self.propose(Move { groups, to: to.get() });
+        }
+    }
+
+    /// Transfers the leadership to another voter, if this node is the leader.
+    pub fn pass_lead(&mut self) {
+        self.inbox.push_back(Input::PassLead { at_once: false });
+        self.drain();
+    }
+
+    /// Makes a witness give up the leadership, which it should hold only while no other node can.
+    pub(super) fn lead_as_witness(&mut self) {
+        let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
+        if self.witness_leadership.tick(leads_as_witness) {
+            self.inbox.push_back(Input::PassLead { at_once: true });
+        }
+    }
+}

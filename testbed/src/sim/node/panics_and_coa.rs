@@ -1,0 +1,109 @@
+//! Injects actor panics, and CoA and Disconnect requests, into a simulated process.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::SessionRow;
+use holdfast_control::engine::session_commands;
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_lns::session_change::Change;
+use holdfast_protocol::SessionIds;
+use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteOrder};
+use holdfast_runtime::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast_telemetry::metrics::Counter;
+
+use super::process::Process;
+use crate::sim::facts::Fact;
+use crate::sim::rng::Dice;
+
+/// Ticks after which an unfinished CoA or Disconnect request is sent again.
+const REPEAT_TICKS: u64 = 25;
+
+impl Process {
+    /// Returns a description, or `None` if this process has no session.
+    pub fn panic_a_session(&mut self, dice: &mut Dice) -> Option<String> {
+        let ids = dice.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
+        self.runtime.shared.order_session(ids, SessionOrder::InjectPanic);
+        self.drain();
+        Some(format!("session {}/{} panics", ids.0, ids.1))
+    }
+
+    /// Injects a random panic or request. Returns a description, or `None` if there is no session.
+    pub fn meddle(&mut self, dice: &mut Dice) -> Option<String> {
+        let shared = self.runtime.shared.clone();
+        let own: Vec<_> = self.runtime.sessions().collect();
+        let what = match dice.below(10) {
+            0..3 => self.panic_a_session(dice)?,
+            3..5 => {
+                let (tunnel, _) = dice.pick(&own)?;
+                shared.order_tunnel(tunnel, TunnelOrder::InjectPanic);
+                format!("tunnel {tunnel} panics")
+            }
+            5 => {
+                let (tunnel, _) = dice.pick(&own)?;
+                shared.shard_of(tunnel).send(ShardInput::InjectPanic);
+                format!("the shard of tunnel {tunnel} panics")
+            }
+            kind => self.receive_order(dice, kind == 6)?,
+        };
+        self.drain();
+        Some(what)
+    }
+
+    /// The number of CoA and Disconnect requests that this process has not answered.
+    pub fn pending_orders(&self) -> usize {
+        self.orders.len()
+    }
+
+    /// An open session of this node whose engine has no state machine.
+    pub fn unattended_session(&self) -> Option<SessionIds> {
+        let mut online = self.online().into_iter().map(|(ids, _)| ids);
+        online.find(|ids| self.owns(ids.0.group()) && !self.runtime.has_core(*ids))
+    }
+
+    /// The open sessions that the cluster terminates, in order.
+    fn online(&self) -> Vec<(SessionIds, Arc<SessionRow>)> {
+        let is_online =
+            |row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);
+        let mut online = self
+            .runtime
+            .shared
+            .directory
+            .select(usize::MAX, |_, facts| is_online(&facts.row));
+        online.sort_by_key(|(ids, _)| *ids);
+        online
+    }
+
+    /// Injects a CoA or Disconnect request for a random session of any node.
+    fn receive_order(&mut self, dice: &mut Dice, disconnects: bool) -> Option<String> {
+        let online = self.online();
+        let (ids, row) = online.get(dice.index(online.len()))?;
+        let change = Change {
+            rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),
+            ..Change::default()
+        };
+        let order = RemoteOrder::new(*ids, row, change, disconnects);
+        if disconnects {
+            self.fact(Fact::DisconnectOrdered {
+                serial: row.call_serial,
+            });
+        }
+        let what = format!("{order:?}");
+        session_commands::send(&self.runtime.shared, &order);
+        self.orders.push(order);
+        Some(what)
+    }
+
+    /// Answers the requests that are done, and repeats the others.
+    pub(super) fn repeat_orders(&mut self) {
+        let (shared, is_due) = (&self.runtime.shared, self.ticks.is_multiple_of(REPEAT_TICKS));
+        self.orders.retain(|order| {
+            let outcome = session_commands::outcome(shared, order);
+            match outcome {
+                Some(Outcome::Done) => shared.metrics.count(Counter::CoaDone),
+                None if is_due => session_commands::send(shared, order),
+                Some(Outcome::Gone | Outcome::Outdated) | None => {}
+            }
+            outcome.is_none()
+        });
+    }
+}

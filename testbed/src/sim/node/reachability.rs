@@ -1,0 +1,140 @@
+//! Checks a simulated node's routes to the LACs and to the core as the daemon's reachability watcher does,
+//! and derives the node's route announcement.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
+use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Ways};
+use holdfast_io::anycast::Standing;
+use holdfast_monitoring::watchers::reachability::{check_core, is_sample_due};
+use holdfast_monitoring::watchers::readiness::Facts;
+use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
+
+use super::process::Process;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
+/// The address that LACs dial.
+const OWN: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+/// An internet address, used to look up the route to the core.
+const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
+
+/// The routing state that the node's kernel and BIRD would report.
+#[derive(Clone, Copy, Debug)]
+pub struct Routes {
+    pub lacs: Found,
+    pub core: Found,
+    /// No router is down.
+    pub all_routers: bool,
+}
+
+impl Default for Routes {
+    fn default() -> Self {
+        Self {
+            lacs: Found::Specific,
+            core: Found::Specific,
+            all_routers: true,
+        }
+    }
+}
+
+/// Reachability state of one process.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    lacs: Lookout,
+    core: Lookout,
+    sample: Sample,
+    begun: Option<Duration>,
+    /// See [`Process::blind_for`].
+    blind: Option<Duration>,
+    looks: u32,
+    next: Duration,
+    /// `None` before the first poll.
+    pub(super) ways: Option<Ways>,
+}
+
+impl Process {
+    /// Polls the routes if the interval has elapsed.
+    pub(super) fn look_at_ways(&mut self, routes: Routes) {
+        if self.now < self.watch.next {
+            return;
+        }
+        self.watch.next = self.now + LOOK_INTERVAL;
+        if self.witnesses.contains(&self.node()) {
+            // A witness serves no LACs.
+            self.watch.ways = Some(Ways::UNSAID);
+            self.liveness.set_ways(Ways::UNSAID);
+            return;
+        }
+        // Resample at every poll while there are no LACs, because a starting process may get its table at any
+        // moment.
+        if is_sample_due(&self.watch.sample, self.watch.looks) {
+            let keep = !self.watch.lacs.way().is_sure();
+            let rows = self
+                .runtime
+                .table
+                .replica()
+                .table()
+                .tunnels()
+                .map(|(_, tunnel)| tunnel.row());
+            let established = rows.filter(|row| row.state() == TunnelState::Established);
+            let lacs = established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), OWN)));
+            self.watch.sample.renew(lacs, keep);
+        }
+        self.watch.looks += 1;
+        let begun = *self.watch.begun.get_or_insert(self.now);
+        if self.watch.blind.is_none() && !self.watch.sample.is_empty() {
+            self.watch.blind = Some(self.now - begun);
+        }
+        let lacs = self.watch.sample.iter().map(|(lac, _)| (lac, routes.lacs));
+        let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
+        self.watch.lacs.handle_look(&lacs, routes.all_routers);
+        let others_have_core = others_reach_core(&self.liveness.ways(), self.node());
+        check_core(
+            &mut self.watch.core,
+            [(CORE, routes.core)].into(),
+            others_have_core,
+        );
+        let ways = Ways {
+            lacs: self.watch.lacs.way(),
+            core: self.watch.core.way(),
+        };
+        self.watch.ways = Some(ways);
+        self.liveness.set_ways(ways);
+    }
+
+    /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
+    /// none.
+    pub fn blind_for(&self) -> Option<Duration> {
+        self.watch.blind
+    }
+
+    /// Returns the preference of the node's route announcement. `None` if it announces nothing, for example
+    /// until it has caught up.
+    pub fn standing(&self) -> Option<Standing> {
+        if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
+            return None;
+        }
+        // With full reachability, no other node can be better.
+        let is_whole = self.watch.ways.is_some_and(|ways| ways.now() == Extent::Whole);
+        let facts = Facts {
+            is_lonely: self.lonely,
+            ways: self.watch.ways,
+            others: match is_whole {
+                true => None,
+                false => best_reachability(&self.liveness.ways(), self.node(), &self.witnesses),
+            },
+            health: self.pulse.health,
+            healthy_others: self
+                .pulse
+                .health
+                .is_sick()
+                .then(|| self.best_of_healthy())
+                .flatten(),
+            ..Facts::default()
+        };
+        Some(facts.standing()).filter(|standing| *standing != Standing::Withdrawn)
+    }
+}

@@ -1,0 +1,324 @@
+//! Runs the daemon's engines without threads, sockets or actix: the session table, the shards, their tunnels and sessions, and the packet
+//! classifier. It decides nothing itself. The simulation's nodes and the tests in `tests/lns` are built on it.
+//!
+//! ```text
+//!  datagram --> classifier --> shard --mail--> tunnels, sessions --requests--> caller --> table
+//!                   ^            ^                    '--> events                           |
+//!                   '------------'---------------- updates, verdicts, rows -----------------'
+//! ```
+
+mod actors;
+mod packets;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_aaa::Filters;
+use holdfast_aaa::radius::client::Ask;
+use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
+use holdfast_config::Config;
+use holdfast_control::engine::{Clock, Restore, SessionEngine, SharedState, Surroundings, TunnelEngine};
+use holdfast_dataplane::ethernet::Vlan;
+use holdfast_dataplane::ethernet::frame::Tag;
+use holdfast_dataplane::mppe::Chain;
+use holdfast_io::Inbound;
+use holdfast_lns::entropy::Entropy;
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::members::{ClusterView, relay_codec};
+use holdfast_runtime::messages::ShardSender;
+use holdfast_runtime::peers::Passed;
+use holdfast_runtime::radius_sockets::Taker;
+use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::engine::TableEngine;
+use holdfast_runtime::table::forwarding::route_sync::Reach;
+use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::thread::handle::{self, Request, TableEnd, take_command};
+use holdfast_telemetry::metrics::Metrics;
+use tokio::sync::oneshot;
+
+use self::actors::Shard;
+use self::packets::Packets;
+
+/// How long a process waits for the result of its `Take` before it proposes another.
+const TAKE_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A packet that the node sends, or an internal event that tests check.
+pub enum Event {
+    /// A control message. `tunnel` is `None` for the refusal of an SCCRQ.
+    Control {
+        tunnel: Option<TunnelId>,
+        to: SocketAddr,
+        octets: Vec<u8>,
+    },
+    /// The acknowledgement of a message that was discarded.
+    RideThroughReply {
+        tunnel: TunnelId,
+        to: SocketAddr,
+        octets: Vec<u8>,
+    },
+    /// A tunnel has skipped messages of its peer.
+    Skipped(TunnelId),
+    /// A PPP frame, and the data message that carries it.
+    Frame {
+        ids: SessionIds,
+        to: SocketAddr,
+        frame: Vec<u8>,
+        message: Vec<u8>,
+        /// The state machine's copy of the row, if the session's own state machine sent the frame.
+        known: Option<Arc<SessionRow>>,
+    },
+    AskRadius(SessionIds, Box<Ask>, Taker),
+    /// A session's state machine has been started from its row.
+    Begun(SessionIds),
+    /// The table has rejected a session's change.
+    Refused {
+        ids: SessionIds,
+        user: Vec<u8>,
+        refusal: Refusal,
+    },
+    /// An address is reserved for a session.
+    Granted(SessionIds, Ipv4Addr),
+    /// MPPE packets were encrypted, from this position up to this number.
+    KeysUsed {
+        from: Chain,
+        until: u64,
+    },
+}
+
+impl std::fmt::Debug for Event {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::mem::discriminant(self).fmt(f)
+    }
+}
+
+/// Parameters for [`Runtime::new`].
+#[derive(Debug)]
+pub struct Start {
+    pub node: NodeId,
+    pub now: Duration,
+    /// `[node] shards` must not be 0.
+    pub config: Arc<Config>,
+    pub replica: Replica,
+    pub cluster: Option<Arc<dyn ClusterView>>,
+    pub metrics: Arc<Metrics>,
+    pub seed: u64,
+}
+
+/// Nanoseconds since boot, and since 1970.
+#[derive(Debug, Default)]
+struct VirtualClock([AtomicU64; 2]);
+
+impl Clock for VirtualClock {
+    fn since_boot(&self) -> Duration {
+        Duration::from_nanos(self.0[0].load(Relaxed))
+    }
+
+    fn unix(&self) -> Duration {
+        Duration::from_nanos(self.0[1].load(Relaxed))
+    }
+}
+
+/// A proposed `Take` whose result is pending.
+#[derive(Debug)]
+struct Taking {
+    until: Duration,
+    incarnation: u64,
+    verdict: oneshot::Receiver<Verdict>,
+}
+
+/// The engines of one daemon process, driven on a single thread in virtual time.
+#[derive(Debug)]
+pub struct Runtime {
+    pub shared: Arc<SharedState>,
+    /// The caller passes it the requests, and drives its replica.
+    pub table: TableEngine,
+    requests: TableEnd,
+    clock: Arc<VirtualClock>,
+    packets: Packets,
+    shards: Vec<Shard>,
+    taking: Option<Taking>,
+    events: Vec<Event>,
+}
+
+impl Runtime {
+    /// Creates the runtime from the replica's table. It owns no groups before [`Self::take_groups`].
+    pub fn new(start: Start) -> Self {
+        let Start { config, replica, .. } = start;
+        let (table, requests) = handle::channel(start.node, start.metrics.clone());
+        let (senders, inboxes): (Vec<_>, Vec<_>) =
+            (0..config.node.shards).map(|_| ShardSender::channel()).unzip();
+        let clock = Arc::new(VirtualClock::default());
+        clock.0[0].store(start.now.as_nanos() as u64, Relaxed);
+        let surroundings = Surroundings {
+            config: Arc::new(ArcSwap::new(config.clone())),
+            table,
+            directory: Arc::new(Directory::new(senders.len())),
+            shards: senders.clone(),
+            cluster: start.cluster,
+            clock: clock.clone(),
+            metrics: start.metrics,
+        };
+        let shared = Arc::new(SharedState::new(surroundings, replica.table(), true));
+        let packets = Packets::new(&config);
+        let reach = Reach::default();
+        let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
+        let mut forwarding = shared.forwarding(Box::new(packets.clone()), reach, filters);
+        forwarding.rebuild(start.now, replica.table());
+        let mut entropy = Entropy::new(start.seed);
+        let shard = |(index, inbox)| Shard::new(shared.clone(), index, inbox, Entropy::new(entropy.seed()));
+        Self {
+            table: TableEngine::new(&requests, replica, forwarding, senders),
+            shards: inboxes.into_iter().enumerate().map(shard).collect(),
+            shared,
+            requests,
+            clock,
+            packets,
+            taking: None,
+            events: Vec::new(),
+        }
+    }
+
+    /// Sets the virtual clocks. Call before each input.
+    pub fn set_time(&self, since_boot: Duration, unix: Duration) {
+        self.clock.0[0].store(since_boot.as_nanos() as u64, Relaxed);
+        self.clock.0[1].store(unix.as_nanos() as u64, Relaxed);
+    }
+
+    /// Whether the forwarding table has a pseudowire attached to this VLAN.
+    pub fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
+        let table = self.packets.0.lock().expect("one thread");
+        table
+            .circuits()
+            .on_trunk(trunk, Some(Tag::of(vlan, None)))
+            .is_some()
+    }
+
+    /// Whether the table has given this process its node's groups.
+    pub fn has_groups(&self) -> bool {
+        self.shared.table.published().incarnation() != 0
+    }
+
+    /// Takes the next step towards [`Self::has_groups`], and then starts the shards.
+    pub fn take_groups(&mut self) {
+        let (now, published) = (self.clock.since_boot(), self.shared.table.published());
+        match &mut self.taking {
+            _ if published.incarnation() != 0 => {}
+            Some(taking) => match taking.verdict.try_recv() {
+                Ok(verdict) if verdict.is_accepted() => {
+                    published.set_incarnation(taking.incarnation);
+                    published.bear();
+                    self.shards
+                        .iter_mut()
+                        .for_each(|shard| shard.restore(Restore::AtStart));
+                }
+                Err(oneshot::error::TryRecvError::Empty) if now < taking.until => {}
+                Ok(_) | Err(_) => self.taking = None,
+            },
+            None if published.caught_up() => {
+                let take = take_command(
+                    self.table.replica().table(),
+                    published.me(),
+                    self.shared.cluster.is_some(),
+                );
+                let (waiter, verdict) = oneshot::channel();
+                self.taking = Some(Taking {
+                    until: now + TAKE_PATIENCE,
+                    incarnation: take.incarnation,
+                    verdict,
+                });
+                self.table.propose(ReplyTo::Waiter(waiter), take.into());
+            }
+            None => {}
+        }
+    }
+
+    /// Whether [`Self::poll_request`] has something.
+    pub fn has_requests(&self) -> bool {
+        self.requests.has_requests()
+    }
+
+    /// The next request for the table.
+    pub fn poll_request(&self) -> Option<Request> {
+        self.requests.poll_request()
+    }
+
+    /// Processes a datagram from a LAC or from another LNS.
+    pub fn handle_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
+        if let Some(packet) = self
+            .packets
+            .classify(&self.shared, from, octets, &mut self.events)
+        {
+            self.handle_packet(packet);
+        }
+    }
+
+    /// Processes an anchored session's packet that another node has forwarded.
+    pub fn handle_passed(&mut self, passed: Passed) {
+        if let Some(packet) = self.packets.take_passed(&self.shared, passed, &mut self.events) {
+            self.handle_packet(packet);
+        }
+    }
+
+    /// Queues a packet for the control plane of its shard.
+    pub fn handle_packet(&mut self, packet: Inbound) {
+        let shard = relay_codec::tunnel_of(&packet).map_or(0, |tunnel| tunnel.shard(self.shards.len()));
+        self.shards[shard].packets.push_back(packet);
+    }
+
+    /// Runs the shards' periodic work, and queues the delayed messages that are due.
+    pub fn handle_timeout(&mut self) {
+        for shard in &mut self.shards {
+            shard.handle_timeout(&mut self.events);
+        }
+    }
+
+    /// Returns the earliest time at which a tunnel or session needs [`Self::handle_timeout`].
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        self.shards.iter().filter_map(Shard::poll_timeout).min()
+    }
+
+    /// Delivers one input to one engine. Returns `false` if no input is queued.
+    pub fn step(&mut self) -> bool {
+        self.shards.iter_mut().any(|shard| shard.step(&mut self.events))
+    }
+
+    pub fn take_events(&mut self) -> Vec<Event> {
+        self.events.retain(|event| self.packets.lets_leave(event));
+        std::mem::take(&mut self.events)
+    }
+
+    /// The tunnels that have an actor.
+    pub fn tunnels(&self) -> impl Iterator<Item = TunnelId> {
+        self.shards.iter().flat_map(|shard| shard.tunnels.keys().copied())
+    }
+
+    /// The sessions that have an actor.
+    pub fn sessions(&self) -> impl Iterator<Item = SessionIds> {
+        self.shards
+            .iter()
+            .flat_map(|shard| shard.sessions.keys().copied())
+    }
+
+    /// Whether a state machine runs the session's PPP.
+    pub fn has_core(&self, ids: SessionIds) -> bool {
+        let engine = self.shards[ids.0.shard(self.shards.len())].sessions.get(&ids);
+        engine.is_some_and(|engine| engine.borrow().core().is_some())
+    }
+
+    /// Calls a tunnel's engine directly.
+    pub fn at_tunnel(&mut self, id: TunnelId, act: impl FnOnce(&mut TunnelEngine)) {
+        let shard = id.shard(self.shards.len());
+        self.shards[shard].at_tunnel(id, act, &mut self.events);
+    }
+
+    /// Calls a session's engine directly.
+    pub fn at_session(&mut self, ids: SessionIds, act: impl FnOnce(&mut SessionEngine)) {
+        let shard = ids.0.shard(self.shards.len());
+        self.shards[shard].at_session(ids, act, &mut self.events);
+    }
+}

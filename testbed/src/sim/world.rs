@@ -1,0 +1,662 @@
+//! The simulation's event loop: nodes, LACs with subscribers, and the router between them, in virtual time.
+//!
+//! ```text
+//!  Lac (Connection, Clients) <──> router (ECMP) <──> Machine (Process over SimulatedDisk) <──> other machines
+//! ```
+//!
+//! Each step handles one entry of the event queue. The components report facts, which the invariant checkers
+//! examine after each step.
+
+mod fault_injection;
+mod operator;
+mod outages;
+mod reachability;
+mod slow_nodes;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::replica::Members;
+use holdfast_cluster::{NodeId, Table};
+use holdfast_config::Config;
+use holdfast_planted_bugs::{Bug, plant};
+use holdfast_runtime::peers::limits::BEAT;
+use holdfast_telemetry::metrics::Metrics;
+
+use crate::sim::configuration;
+use crate::sim::event_queue::Agenda;
+use crate::sim::facts::{About, Fact};
+use crate::sim::faults::Fault;
+use crate::sim::lac::Lac;
+use crate::sim::links::{Links, Side};
+use crate::sim::network::{Network, Place};
+use crate::sim::node::{Arrival, Death, Machine, Out, Process, Wire};
+use crate::sim::remote_lns::Far;
+use crate::sim::rng::Dice;
+use crate::sim::setup::Setup;
+pub use operator::{Order, Request};
+pub use slow_nodes::{Cycle, Sickness};
+
+const TICK: Duration = Duration::from_millis(10);
+/// How long the router keeps sending to a dead process (BFD).
+const WITHDRAWN_DEAD: Duration = Duration::from_millis(40);
+/// How long the router keeps sending to a paused process, whose parent process must first detect the hang.
+const WITHDRAWN_STOPPED: Duration = Duration::from_millis(350);
+/// Time at which the LACs start dialling. It allows for the cluster's first startup.
+const FIRST_LACS: Duration = Duration::from_secs(3);
+
+/// In the simulated network, remote LNSs are LACs with indexes from this value up.
+const FAR: usize = 1_000;
+
+#[derive(Debug)]
+enum Happening {
+    Tick {
+        node: u64,
+        boot: u64,
+    },
+    AtNode {
+        node: u64,
+        arrival: Arrival,
+    },
+    Departure {
+        node: u64,
+        boot: u64,
+        to: u64,
+        wire: Wire,
+    },
+    AtLac {
+        lac: usize,
+        octets: Vec<u8>,
+        about: About,
+    },
+    LacTimer(usize),
+    AtFar {
+        line: usize,
+        octets: Vec<u8>,
+    },
+    FarTimer(usize),
+    /// The operator checks the progress of a membership change.
+    Operator,
+    /// A node that was removed is switched off.
+    Retire(u64),
+    /// A process is killed and restarts shortly afterwards.
+    Kill(u64),
+    Start(u64),
+    Resume(u64),
+    DiskRecovers(u64),
+    /// Every LAC sends LCP echoes and performs a random action.
+    Bustle,
+    /// The LACs begin to dial.
+    Lacs,
+    /// Periodic check, while links are down, of whether the failure still affects service.
+    Links,
+    Trouble,
+    Sickness(slow_nodes::Step),
+    Outage(outages::Step),
+    /// An actor panics, or a CoA or Disconnect request arrives.
+    Meddling(Dice),
+}
+
+/// The complete state of one simulation run.
+#[derive(Debug)]
+pub struct World {
+    setup: Setup,
+    config: Arc<Config>,
+    /// Metrics shared by all nodes.
+    pub metrics: Arc<Metrics>,
+    now: Duration,
+    agenda: Agenda<Happening>,
+    machines: BTreeMap<u64, Machine>,
+    /// When each dead or paused machine stopped responding to the router.
+    gone: BTreeMap<u64, Duration>,
+    lacs: Vec<Lac>,
+    /// The earliest timer of each LAC in the event queue.
+    lac_timers: Vec<Option<Duration>>,
+    /// The remote LNSs of the site-to-site tunnels, followed by the next LNS. `far_timers` has their earliest
+    /// queued timers.
+    far: Vec<Far>,
+    far_timers: Vec<Option<Duration>>,
+    network: Network,
+    links: Links,
+    outages: outages::Outages,
+    /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
+    /// the sender, its process and the receiver.
+    streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
+    /// Arrival time of the heartbeat datagram whose stream copy is sent next.
+    sooner: Option<Duration>,
+    dice: Dice,
+    troubled: bool,
+    /// Pending membership changes. The first is in progress.
+    orders: VecDeque<Order>,
+    orders_done: u64,
+    /// Periods affected by faults, sorted and non-overlapping.
+    disturbances: Vec<(Duration, Duration)>,
+    facts: Vec<Fact>,
+    steps: u64,
+    /// Log of injected faults, for failure reports.
+    pub trail: Vec<(Duration, String)>,
+}
+
+impl World {
+    pub fn new(setup: Setup) -> Self {
+        let seed = setup.seed;
+        super::panics::watch();
+        plant(
+            setup
+                .bug
+                .into_iter()
+                .chain(setup.crowded.then_some(Bug::SliceShared)),
+        );
+        let (config, metrics) = (Arc::new(configuration::of(&setup)), Arc::<Metrics>::default());
+        let mut world = Self {
+            now: Duration::ZERO,
+            agenda: Agenda::default(),
+            machines: (1..=setup.nodes)
+                .map(|id| (id, Machine::new(id, &setup, config.clone(), metrics.clone())))
+                .collect(),
+            gone: BTreeMap::new(),
+            lacs: Vec::new(),
+            lac_timers: Vec::new(),
+            far: (0..setup.lines + usize::from(setup.onward))
+                .map(|line| {
+                    let dice = Dice::new(seed, 0x3000 + line as u64);
+                    Far::new(line, line == setup.lines, setup.echoes, dice)
+                })
+                .collect(),
+            far_timers: vec![None; setup.lines + usize::from(setup.onward)],
+            network: Network::new(setup.inside, setup.outside, Dice::new(seed, 2)),
+            links: Links::default(),
+            outages: outages::Outages::default(),
+            streams: BTreeMap::new(),
+            sooner: None,
+            dice: Dice::new(seed, 3),
+            troubled: true,
+            orders: VecDeque::new(),
+            orders_done: 0,
+            disturbances: vec![(Duration::ZERO, Duration::from_secs(5))],
+            facts: Vec::new(),
+            steps: 0,
+            trail: Vec::new(),
+            config,
+            metrics,
+            setup,
+        };
+        for node in 1..=world.setup.nodes {
+            let at = world.dice.millis(0, 300);
+            world.agenda.at(at, Happening::Start(node));
+        }
+        world.agenda.at(FIRST_LACS, Happening::Lacs);
+        let first = world.dice.between(
+            Duration::from_secs(5),
+            world.setup.fault_every * 2 + Duration::from_secs(5),
+        );
+        match world.setup.outages {
+            true => world
+                .agenda
+                .at(first + 5 * FIRST_LACS, Happening::Outage(outages::Step::Draw)),
+            false => world.agenda.at(first, Happening::Trouble),
+        }
+        // The injection ends with panics after the fault phase, which a run without faults must not get.
+        if world.setup.meddled && !world.setup.troubled.is_zero() {
+            world
+                .agenda
+                .at(2 * FIRST_LACS, Happening::Meddling(Dice::new(seed, 12)));
+        }
+        if world.setup.sick {
+            let draw = slow_nodes::Step::Draw(Dice::new(seed, 10));
+            world.agenda.at(2 * FIRST_LACS, Happening::Sickness(draw));
+        }
+        world
+    }
+
+    pub fn now(&self) -> Duration {
+        self.now
+    }
+
+    pub fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// Members that were added or removed.
+    pub fn orders_done(&self) -> u64 {
+        self.orders_done
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.network.digest()
+    }
+
+    pub fn far(&self) -> &[Far] {
+        &self.far
+    }
+
+    pub fn lacs(&self) -> &[Lac] {
+        &self.lacs
+    }
+
+    pub fn machines(&self) -> impl Iterator<Item = &Machine> {
+        self.machines.values()
+    }
+
+    /// The process of a node, whether it runs or is stopped.
+    pub fn process(&self, node: u64) -> Option<&Process> {
+        self.machines.get(&node)?.process()
+    }
+
+    /// Whether a quorum's disks hold a log entry, so that no loss of power can undo it.
+    pub fn is_durable(&self, index: u64, members: &Members) -> bool {
+        let holds = |id: &&NodeId| {
+            let machine = self.machines.get(&id.get());
+            machine.is_some_and(|machine| machine.disk().holds(self.now, index))
+        };
+        let of = |voters: &[NodeId]| voters.iter().filter(holds).count() > voters.len() / 2;
+        of(&members.voters) && (!members.is_joint() || of(&members.outgoing))
+    }
+
+    /// The nodes whose disks hold a log entry.
+    pub fn holders(&self, index: u64) -> Vec<u64> {
+        let holds = |machine: &&Machine| machine.disk().holds(self.now, index);
+        self.machines.values().filter(holds).map(Machine::id).collect()
+    }
+
+    /// Returns the table with the highest applied index among running and paused processes.
+    pub fn furthest_table(&self) -> Option<&Table> {
+        let processes = self.machines.values().filter_map(Machine::process);
+        let tables = processes.map(|process| process.replica().table());
+        tables.max_by_key(|table| table.applied())
+    }
+
+    /// Returns whether no fault is active and the recovery time of the last one has passed.
+    pub fn is_calm(&self) -> bool {
+        self.disturbances.last().is_none_or(|(_, end)| *end <= self.now)
+    }
+
+    /// Returns whether no fault affected the period from `begin` to `end`.
+    pub fn was_calm(&self, begin: Duration, end: Duration) -> bool {
+        self.disturbances
+            .iter()
+            .all(|(from, to)| *to <= begin || *from >= end)
+    }
+
+    /// Returns the longest fault-free period within the last `during`.
+    pub fn longest_calm(&self, during: Duration) -> Duration {
+        let begin = self.now.saturating_sub(during);
+        let recent = self.disturbances.iter().rev().take_while(|(_, end)| *end > begin);
+        let (mut calm_until, mut longest) = (self.now, Duration::ZERO);
+        for (from, to) in recent {
+            longest = longest.max(calm_until.saturating_sub(*to));
+            calm_until = *from;
+        }
+        longest.max(calm_until.saturating_sub(begin))
+    }
+
+    pub fn cables(&self) -> super::node::trunks::Cables {
+        super::node::trunks::Cables::of(&self.setup)
+    }
+
+    /// Returns whether RADIUS authenticates some of the subscribers.
+    pub fn has_radius(&self) -> bool {
+        self.setup.radius
+    }
+
+    /// Returns the next LNS, if this LAC's sessions are switched.
+    pub fn next_lns(&self, lac: usize) -> Option<&Far> {
+        self.far.last().filter(|_| self.setup.onward && lac == 0)
+    }
+
+    /// Returns whether the network between LACs and nodes has random packet loss.
+    pub fn is_lossy(&self) -> bool {
+        self.setup.outside.loss > 0
+    }
+
+    /// Adds a LAC whose subscribers start dialling at once. Returns its index.
+    pub fn add_lac(&mut self) -> usize {
+        let number = self.lacs.len();
+        let dice = Dice::new(self.setup.seed, 0x2000 + number as u64);
+        let mut lac = Lac::new(self.now, number, self.setup.subscribers, dice);
+        lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
+        if !self.troubled {
+            lac.calm_down();
+        }
+        self.lacs.push(lac);
+        self.lac_timers.push(None);
+        self.settle_lac(number);
+        number
+    }
+
+    /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
+    pub fn calm_down(&mut self) {
+        self.troubled = false;
+        self.network.heal();
+        self.links.heal(self.now);
+        let ids: Vec<u64> = self.machines.keys().copied().collect();
+        for id in ids {
+            self.agenda.at(self.now, Happening::Resume(id));
+            self.agenda.at(self.now, Happening::Start(id));
+            self.agenda.at(self.now, Happening::DiskRecovers(id));
+        }
+        for lac in &mut self.lacs {
+            lac.calm_down();
+        }
+        self.disturb(Duration::ZERO);
+        self.note("calm");
+    }
+
+    /// Makes all LACs close their tunnels permanently.
+    pub fn dismiss_lacs(&mut self) {
+        for lac in 0..self.lacs.len() {
+            self.lacs[lac].leave(self.now);
+            self.settle_lac(lac);
+        }
+        self.note("the LACs leave");
+    }
+
+    /// Handles the next event up to time `end` and returns its facts. Returns `None` if there is no such
+    /// event.
+    pub fn step(&mut self, end: Duration) -> Option<Vec<Fact>> {
+        let Some((at, happening)) = self.agenda.pop_until(end) else {
+            self.now = end;
+            return None;
+        };
+        self.now = at;
+        self.steps += 1;
+        self.handle(happening);
+        Some(std::mem::take(&mut self.facts))
+    }
+
+    fn handle(&mut self, happening: Happening) {
+        match happening {
+            Happening::Tick { node, boot } => {
+                if self.process(node).is_some_and(|process| process.boot() == boot) {
+                    self.agenda.at(self.now + TICK, Happening::Tick { node, boot });
+                    self.show_routes(node);
+                    self.at_node(node, Arrival::Tick { boot });
+                }
+            }
+            Happening::AtNode { node, arrival } => self.at_node(node, arrival),
+            Happening::Departure { node, boot, to, wire } => {
+                let machine = &self.machines[&node];
+                if machine.process().is_some_and(|process| process.boot() == boot) {
+                    // Send even if the process has been paused since: it could already have passed the
+                    // message to the kernel.
+                    self.send_wire(node, to, wire);
+                }
+            }
+            Happening::AtLac { lac, octets, about } => {
+                self.lacs[lac].handle_input(self.now, &octets, about);
+                self.settle_lac(lac);
+            }
+            Happening::LacTimer(lac) => {
+                self.lac_timers[lac] = None;
+                if self.lacs[lac].poll_timeout().is_some_and(|at| at <= self.now) {
+                    self.lacs[lac].handle_timeout(self.now);
+                }
+                self.settle_lac(lac);
+            }
+            Happening::AtFar { line, octets } => {
+                self.far[line].handle_input(self.now, &octets);
+                self.settle_far(line);
+            }
+            Happening::FarTimer(line) => {
+                self.far_timers[line] = None;
+                if self.far[line].poll_timeout().is_some_and(|at| at <= self.now) {
+                    self.far[line].handle_timeout(self.now);
+                }
+                self.settle_far(line);
+            }
+            Happening::Lacs => {
+                for _ in 0..self.setup.lacs {
+                    self.add_lac();
+                }
+            }
+            Happening::Bustle => {
+                for lac in 0..self.lacs.len() {
+                    self.lacs[lac].bustle(self.now);
+                    self.settle_lac(lac);
+                }
+            }
+            Happening::Operator => self.look_after_orders(),
+            Happening::Links => self.look_at_links(),
+            Happening::Retire(node) => self.retire(node),
+            Happening::Kill(node) => {
+                let back = self.dice.millis(20, 200);
+                self.die(node, Death::Killed, back);
+            }
+            Happening::Start(node) => self.start(node),
+            Happening::Resume(node) => self.resume(node),
+            Happening::DiskRecovers(node) => {
+                let time = self
+                    .dice
+                    .between(Duration::from_micros(50), Duration::from_micros(1500));
+                self.machines[&node].disk().set_sync_time(time);
+            }
+            Happening::Trouble if self.troubled => {
+                let mut dice = self.dice.clone();
+                let fault = Fault::draw(&mut dice, self);
+                self.dice = dice;
+                self.inflict(fault);
+                let every = self.setup.fault_every;
+                // Faults often come in quick succession.
+                let next = match self.dice.happens(300) {
+                    true => self.now + self.dice.millis(0, 200),
+                    false => self.now + self.dice.between(every / 10, every * 2),
+                };
+                self.agenda.at(next, Happening::Trouble);
+            }
+            Happening::Trouble => {}
+            Happening::Sickness(step) => self.take_step(step),
+            Happening::Outage(step) => self.continue_outage(step),
+            Happening::Meddling(dice) => self.meddle(dice),
+        }
+    }
+
+    fn at_node(&mut self, node: u64, arrival: Arrival) {
+        let now = self.now;
+        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let out = machine.handle(now, arrival);
+        self.send_all(node, out);
+    }
+
+    fn send_all(&mut self, node: u64, out: Vec<Out>) {
+        let Some(boot) = self.process(node).map(Process::boot) else {
+            return;
+        };
+        for out in out {
+            match out {
+                Out::Datagram { to, octets, about } => {
+                    if let About::RideThrough(tunnel) = about {
+                        self.outages.discarded.insert(tunnel);
+                    }
+                    if let Some(line) = self.far.iter().position(|far| far.address == to) {
+                        self.send_to_far(node, line, &octets);
+                        continue;
+                    }
+                    let Some(lac) = self.lacs.iter().position(|lac| lac.address == to) else {
+                        continue;
+                    };
+                    if !self.links.carries_from_node(self.now, node, Side::Lacs) {
+                        continue;
+                    }
+                    let copies =
+                        self.network
+                            .send(self.now, Place::Node(node), Place::Lac(lac), &octets, false);
+                    // Do not duplicate PPP frames: the client would treat a duplicate request as a
+                    // renegotiation by the LNS.
+                    let copies_max = if matches!(about, About::Call(_)) {
+                        1
+                    } else {
+                        copies.len()
+                    };
+                    for after in copies.into_iter().take(copies_max) {
+                        let octets = octets.clone();
+                        let arrival = Happening::AtLac { lac, octets, about };
+                        self.agenda.at(self.now + after, arrival);
+                    }
+                }
+                Out::Wire { to, after, wire } if after == Duration::ZERO => self.send_wire(node, to, wire),
+                Out::Wire { to, after, wire } => {
+                    let departure = Happening::Departure { node, boot, to, wire };
+                    self.agenda.at(self.now + after, departure);
+                }
+                Out::Resume { after } => {
+                    let arrival = Arrival::Resume { boot };
+                    self.agenda
+                        .at(self.now + after, Happening::AtNode { node, arrival });
+                }
+                Out::GroupsMove => self.disturb(Duration::ZERO),
+                Out::Fact(fact) => self.facts.push(fact),
+            }
+        }
+    }
+
+    fn send_wire(&mut self, from: u64, to: u64, wire: Wire) {
+        let stream = wire.is_stream();
+        let sooner = self
+            .sooner
+            .take()
+            .filter(|_| matches!(wire, Wire::StreamProbe(_)));
+        let boot = self.process(from).map_or(0, Process::boot);
+        let copies = self.network.send(
+            self.now,
+            Place::Node(from),
+            Place::Node(to),
+            wire.octets(),
+            stream,
+        );
+        for after in copies {
+            let (mut at, mut wire) = (self.now + after, wire.clone());
+            if stream {
+                // A stream delivers in order.
+                let (last, delivered) = self.streams.entry((from, boot, to)).or_default();
+                at = at.max(*last);
+                *last = at;
+                // Skip most stream copies of heartbeats. They only show that the stream is alive, and would
+                // be half of all messages.
+                if sooner.is_some_and(|sooner| sooner <= at) {
+                    if at < *delivered + BEAT {
+                        continue;
+                    }
+                    wire = Wire::Beat;
+                }
+                *delivered = at;
+            }
+            if matches!(wire, Wire::Probe(_)) {
+                self.sooner = Some(self.sooner.map_or(at, |sooner| sooner.min(at)));
+            }
+            let arrival = Arrival::Wire { from, wire };
+            if self.machines.get(&to).is_some_and(|machine| !machine.is_dead()) {
+                self.agenda.at(at, Happening::AtNode { node: to, arrival });
+            }
+        }
+    }
+
+    fn settle_lac(&mut self, lac: usize) {
+        for octets in self.lacs[lac].take_out() {
+            self.send_from_lac(lac, octets);
+        }
+        self.facts.extend(self.lacs[lac].take_facts());
+        let due = self.lacs[lac].poll_timeout();
+        let scheduled = self.lac_timers[lac];
+        if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
+            let at = due.max(self.now);
+            self.lac_timers[lac] = Some(at);
+            self.agenda.at(at, Happening::LacTimer(lac));
+        }
+    }
+
+    fn settle_far(&mut self, line: usize) {
+        let from = self.far[line].address;
+        for octets in self.far[line].take_out() {
+            self.send_to_cluster(FAR + line, from, octets);
+        }
+        self.facts.extend(self.far[line].take_facts());
+        let due = self.far[line].poll_timeout();
+        let scheduled = self.far_timers[line];
+        if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
+            let at = due.max(self.now);
+            self.far_timers[line] = Some(at);
+            self.agenda.at(at, Happening::FarTimer(line));
+        }
+    }
+
+    fn send_to_far(&mut self, node: u64, line: usize, octets: &[u8]) {
+        if !self.links.carries_from_node(self.now, node, Side::Lacs) {
+            return;
+        }
+        let to = Place::Lac(FAR + line);
+        let copies = self.network.send(self.now, Place::Node(node), to, octets, false);
+        // Do not duplicate PPP frames: a duplicate request would look like a renegotiation.
+        let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
+        for after in copies.into_iter().take(copies_max) {
+            let octets = octets.to_vec();
+            self.agenda
+                .at(self.now + after, Happening::AtFar { line, octets });
+        }
+    }
+
+    fn send_from_lac(&mut self, lac: usize, octets: Vec<u8>) {
+        let from = self.lacs[lac].address;
+        self.send_to_cluster(lac, from, octets);
+    }
+
+    /// Sends a datagram to the node that the router selects for this flow.
+    fn send_to_cluster(&mut self, lac: usize, from: SocketAddr, octets: Vec<u8>) {
+        let announcing = self.announcing();
+        let Some(node) = self.outages.forced_route.or(self.network.route(lac, &announcing)) else {
+            return;
+        };
+        if !self.links.carries_to_node(self.now, node, Side::Lacs) {
+            return;
+        }
+        let control = octets[0] & 0x80 != 0;
+        let copies = self
+            .network
+            .send(self.now, Place::Lac(lac), Place::Node(node), &octets, false);
+        // Do not duplicate PPP frames: the LNS would treat a duplicate request on an open link as a
+        // renegotiation.
+        let copies_max = if control { copies.len() } else { 1 };
+        for after in copies.into_iter().take(copies_max) {
+            let octets = octets.clone();
+            let arrival = Arrival::Datagram { from, octets };
+            self.agenda
+                .at(self.now + after, Happening::AtNode { node, arrival });
+        }
+    }
+
+    /// Returns the next hops of the LACs' router, including failed nodes whose routes are not yet withdrawn.
+    pub fn announcing(&self) -> Vec<u64> {
+        let is_heard = |id| self.links.has_routes(self.now, id, Side::Lacs);
+        let standing = |machine: &Machine| {
+            let process = machine.process().filter(|_| is_heard(machine.id()));
+            process.and_then(Process::standing)
+        };
+        // Last-resort routes are used only while no node is ready.
+        let best = self.machines.values().filter_map(standing).max();
+        let announces = |(id, machine): (&u64, &Machine)| {
+            let gone = self.gone.get(id).map(|since| self.now.saturating_sub(*since));
+            let seen = match (machine.is_dead(), machine.is_stopped()) {
+                _ if !is_heard(*id) => false,
+                (true, _) => gone.is_some_and(|gone| gone < WITHDRAWN_DEAD),
+                (false, true) => gone.is_some_and(|gone| gone < WITHDRAWN_STOPPED),
+                (false, false) => standing(machine).is_some_and(|standing| Some(standing) == best),
+            };
+            seen.then_some(*id)
+        };
+        self.machines.iter().filter_map(announces).collect()
+    }
+
+    fn note(&mut self, what: &str) {
+        self.trail.push((self.now, what.to_owned()));
+    }
+
+    /// Returns the leader. If several nodes claim the leadership, returns the one with the highest term.
+    pub fn leader(&self) -> Option<u64> {
+        let leading = self.machines.values().filter_map(|machine| {
+            let leadership = machine.running()?.replica().leadership();
+            leadership.is_self.then_some((leadership.term, machine.id()))
+        });
+        leading.max().map(|(_, node)| node)
+    }
+}

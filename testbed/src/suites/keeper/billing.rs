@@ -1,0 +1,63 @@
+//! Tests that FreeRADIUS accounting includes the packets forwarded while the daemon was down.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use holdfast_host::Result;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::node_config::{Settings, USER};
+
+use super::FEW;
+use super::fixture::{Node, SLOW, Stage, bed, settings, wait_for};
+
+/// In the order of [`super::packet_stream::Stream::moved`].
+const COUNTERS: [&str; 4] = [
+    "Acct-Input-Packets",
+    "Acct-Input-Octets",
+    "Acct-Output-Packets",
+    "Acct-Output-Octets",
+];
+
+/// Checks that each Stop matches the delivered traffic exactly, after a kill and a restart under load.
+pub fn exact(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    let users = format!("{USER} Cleartext-Password := \"{USER}\"\n");
+    let radius = FreeRadius::start_in(&bed.server, &users)?;
+    let settings = Settings {
+        sections: format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"),
+        ..settings()
+    };
+    Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
+        wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
+        stage.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
+            node.own.kill()?;
+            node.start()?;
+            node.own.terminate()?;
+            node.start()
+        })?;
+        stage.node.order("shutdown --disconnect")?;
+        wait_for("all Stops", || Ok(stops(&radius).len() == FEW as usize))?;
+        let stops = stops(&radius);
+        let mut all = stage.stream.subscribers.iter().zip(&stage.stream.moved);
+        all.try_for_each(|(subscriber, moved)| {
+            let stop = stops.get(&subscriber.address.to_string());
+            let billed = COUNTERS.map(|name| stop?.get(name)?.parse().ok());
+            expect_that(billed == moved.map(Some), || {
+                format!(
+                    "{} has moved {moved:?}, and his Stop is {stop:?}",
+                    subscriber.address
+                )
+            })
+        })
+    })
+}
+
+/// Returns the Stop records by subscriber address.
+fn stops(radius: &FreeRadius) -> HashMap<String, Record> {
+    let records = radius.accounting().into_iter();
+    records
+        .filter(|record| record.get("Acct-Status-Type").is_some_and(|kind| kind == "Stop"))
+        .filter_map(|record| Some((record.get("Framed-IP-Address")?.clone(), record)))
+        .collect()
+}

@@ -1,0 +1,264 @@
+//! Test fixture for the keeper: a node between LACs and a core, with its fast path attached and its keeper
+//! running.
+
+use std::collections::HashMap;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::Path;
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use holdfast_host::command::run;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use nix::unistd::Pid;
+
+use super::packet_stream::{PORT, Stream};
+use crate::bench::forwarding::sessions::{Layout, Sessions};
+use crate::bench::forwarding::topology::{Bed, CORE, LACS, SERVER};
+
+/// A destination near a router's address, so that the fast path passes its packets to the daemon.
+pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
+/// Queues per interface. Real NICs have several too.
+const QUEUES: u8 = 4;
+/// Shorter than the fast path's lease, so that an expiry cannot pass a test that expects an explicit release.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+/// Controls and inspects a daemon in the server namespace.
+#[derive(Debug)]
+pub struct Node<'a> {
+    pub own: NodeUnderTest,
+    pub bed: &'a Bed,
+}
+
+#[derive(Debug)]
+pub struct Stage<'a> {
+    pub node: Node<'a>,
+    pub stream: Stream,
+    sessions: Sessions,
+}
+
+/// Builds the namespaces. GRO makes the veth peers use NAPI polling, as real NICs do.
+pub fn bed() -> Result<Bed> {
+    let bed = Bed::build(QUEUES)?;
+    for far in [&bed.lac, &bed.core] {
+        far.offload("eth0", "gro on")?;
+    }
+    bed.core.ip(&format!("addr add {}/32 dev lo", SLOW.ip()))?;
+    bed.server.ip(&format!("route add default via {CORE}"))?;
+    Ok(bed)
+}
+
+/// Returns the settings of the node that the LACs dial.
+pub fn settings() -> Settings {
+    Settings {
+        shards: 2,
+        tun: "always",
+        listen: Some(SERVER.into()),
+        ..Settings::default()
+    }
+}
+
+pub fn wait_for(what: &str, is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait_within(PATIENCE, what, is_so)
+}
+
+pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+    let until = Instant::now() + limit;
+    while !is_so()? {
+        expect_that(Instant::now() < until, || format!("waited in vain for {what}"))?;
+        sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+impl<'a> Node<'a> {
+    pub fn new(bed: &'a Bed, program: &Path, settings: Settings) -> Result<Self> {
+        let launcher = bed.server.launcher();
+        let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
+        let mut node = Self {
+            own: own.map_err(|source| Error::io("configuration", source))?,
+            bed,
+        };
+        node.own.spawn().map(|()| node)
+    }
+
+    /// Starts the node and waits until the keeper holds its fast path.
+    pub fn start(&mut self) -> Result<()> {
+        self.own.spawn()?;
+        self.wait_until_kept()
+    }
+
+    pub fn wait_until_kept(&self) -> Result<()> {
+        wait_for("two cards and a keeper", || {
+            let fast = node_api::status(&self.own.socket())
+                .ok()
+                .and_then(|status| status.fast_path);
+            Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
+        })
+    }
+
+    pub fn configure(&self, before: &str, after: &str) -> Result<()> {
+        let failed = |source| Error::io(self.own.config_file(), source);
+        let text = fs::read_to_string(self.own.config_file()).map_err(failed)?;
+        expect_that(text.contains(before), || {
+            format!("the configuration has no {before}")
+        })?;
+        fs::write(self.own.config_file(), text.replace(before, after)).map_err(failed)
+    }
+
+    /// Runs a `holdfast` command with this node's configuration.
+    pub fn order(&self, words: &str) -> Result<String> {
+        self.command(&format!("{words} --config {}", self.own.config_file().display()))
+    }
+
+    pub fn command(&self, words: &str) -> Result<String> {
+        run(self.bed.server.command(&self.own.program).args(words.split(' ')))
+    }
+
+    pub fn keeper(&self) -> Result<Option<Pid>> {
+        let pids = self
+            .bed
+            .server
+            .ip(&format!("netns pids {}", self.bed.server.name()))?;
+        let is_it =
+            |pid: &&str| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"lns-keeper\n");
+        Ok(pids
+            .lines()
+            .find(is_it)
+            .and_then(|pid| pid.parse().ok())
+            .map(Pid::from_raw))
+    }
+
+    /// Waits until the keeper, the XDP programs, the TUN interface and the sockets are gone.
+    pub fn wait_until_gone(&self) -> Result<()> {
+        wait_for("the end of keeper, programs, TUN and sockets", || {
+            let links = self.bed.server.ip("link")?;
+            let is_free = self
+                .bed
+                .server
+                .enter(|| std::net::UdpSocket::bind(SERVER).is_ok())?;
+            Ok(self.keeper()?.is_none() && is_free && !links.contains("xdp") && !links.contains("holdfast0"))
+        })
+    }
+
+    /// Returns the number of ICMP Destination Unreachable messages that the host has sent.
+    pub fn refusals(&self) -> Result<String> {
+        let counted = run(self
+            .bed
+            .server
+            .command("nstat")
+            .args(["-asz", "IcmpOutDestUnreachs"]))?;
+        let number = counted.split_whitespace().nth(2).map(str::to_owned);
+        number.ok_or_else(|| Error::unmet(format!("nstat says {counted}")))
+    }
+
+    /// Returns the number of packets that this process has dropped for `reason`.
+    pub fn drops(&self, reason: &str) -> Result<u64> {
+        let status = node_api::status(&self.own.socket()).map_err(Error::unmet)?;
+        Ok(node_api::drops(&status, reason))
+    }
+}
+
+impl<'a> Stage<'a> {
+    /// Connects `count` subscribers and runs `scenario`. Errors include the end of the node's log.
+    pub fn play(node: Node<'a>, count: u32, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let with_log = |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.own.daemon.tail()));
+        let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
+        let stream = Stream::open(node.bed, &sessions)?;
+        let mut stage = Self {
+            node,
+            stream,
+            sessions,
+        };
+        let played = stage.wait_for_packets().and_then(|()| scenario(&mut stage));
+        played.map_err(|error| with_log(&stage.node, error))
+    }
+
+    /// Waits until packets are forwarded. This also fills the kernel's neighbour table.
+    pub fn wait_for_packets(&mut self) -> Result<()> {
+        self.node.wait_until_kept()?;
+        wait_for("packets to pass", || Ok(self.stream.round()))?;
+        self.stream.tally();
+        Ok(())
+    }
+
+    /// Runs `deed` on the node under traffic, and checks that every packet arrives exactly once.
+    pub fn without_loss(
+        &mut self,
+        what: &str,
+        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+    ) -> Result<()> {
+        self.stream.tally();
+        let begun = Instant::now();
+        let done = self.under_load(|stream| _ = stream.round(), deed);
+        done.map_err(|error| Error::unmet(format!("{what}: {error}")))?;
+        self.stream.round();
+        let tally = self.stream.tally();
+        println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
+        expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
+    }
+
+    /// Runs `deed` on the node, and calls `send` repeatedly until it has finished.
+    pub fn under_load(
+        &mut self,
+        send: impl Fn(&mut Stream),
+        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+    ) -> Result<()> {
+        let Self { node, stream, .. } = self;
+        scope(|scope| {
+            let doer = scope.spawn(|| deed(node));
+            while !doer.is_finished() {
+                send(stream);
+            }
+            doer.join().expect("what fails says so instead of panicking")
+        })
+    }
+
+    /// Waits until the node no longer forwards packets.
+    pub fn wait_for_silence(&mut self, after: &str) -> Result<()> {
+        wait_for(&format!("the end of forwarding after {after}"), || {
+            self.stream.round();
+            Ok(self.stream.tally().arrived == 0)
+        })
+    }
+
+    /// Checks that no session was lost, and that each session's counters match the delivered traffic exactly.
+    pub fn expect_exact_accounts(&mut self) -> Result<()> {
+        let lost = self.sessions.lost()?;
+        expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
+        let listed = node_api::sessions(&self.node.own.socket()).map_err(Error::unmet)?;
+        let counted = listed.iter().map(|one| {
+            let counts = [one.rx_packets, one.rx_octets, one.tx_packets, one.tx_octets];
+            ((one.tunnel_id, one.session_id), counts)
+        });
+        let counted: HashMap<_, _> = counted.collect();
+        let mut all = self.stream.subscribers.iter().zip(&self.stream.moved);
+        all.try_for_each(|(subscriber, moved)| {
+            let counted = counted.get(&(subscriber.ids.peer_tunnel, subscriber.ids.peer_session));
+            expect_that(counted == Some(moved), || {
+                format!(
+                    "{} has moved {moved:?}, and the node has counted {counted:?}",
+                    subscriber.address
+                )
+            })
+        })
+    }
+}
+
+fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
+    wait_for("the node to start", || {
+        Ok(node_api::sessions(&node.own.socket()).is_ok())
+    })?;
+    let layout = Layout {
+        is_v3: false,
+        lacs: LACS,
+        tunnels: 100,
+        sessions: count,
+        ipv6: false,
+    };
+    let mut sessions = Sessions::prepare(node.bed, layout)?;
+    sessions.dial(count).map(|()| sessions)
+}

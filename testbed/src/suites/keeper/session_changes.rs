@@ -1,0 +1,63 @@
+//! Tests that no packet is lost while sessions change their XDP map slots or move between the fast and the
+//! slow path.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::SECRET;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::{node_api, radclient};
+
+use super::FEW;
+use super::fixture::{Node, Stage, bed, settings};
+
+const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
+/// Number of subscribers that get new rate limits. The limits are far above their traffic.
+const CHANGED: usize = 10;
+const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
+
+pub fn under_load(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    let sections = format!(
+        "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
+        COA.ip()
+    );
+    let settings = Settings {
+        sections,
+        ..settings()
+    };
+    Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
+        let some = stage.stream.subscribers.iter().take(CHANGED);
+        let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
+        stage.without_loss("new rates by CoA", |node| {
+            let mut orders = RATES
+                .iter()
+                .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
+            orders.try_for_each(|(address, rate)| set_rate(node, address, rate))
+        })?;
+        let listed = node_api::sessions(&stage.node.own.socket()).map_err(Error::unmet)?;
+        let changed = listed
+            .iter()
+            .filter(|one| one.rate_down_bits_per_second == RATES[1])
+            .count();
+        expect_that(changed == CHANGED, || {
+            format!("{changed} sessions have their new rate")
+        })?;
+        stage.without_loss("a trace of somebody's packets", |node| {
+            let shown = node.order(&format!("trace {} --packets test --for 3s", addresses[0]))?;
+            expect_that(shown.contains("UDP"), || {
+                format!("none of his packets came up:\n{shown}")
+            })
+        })?;
+        stage.expect_exact_accounts()
+    })
+}
+
+fn set_rate(node: &Node<'_>, address: Ipv4Addr, rate: u64) -> Result<()> {
+    let attributes =
+        format!("Framed-IP-Address={address},WISPr-Bandwidth-Max-Up={rate},WISPr-Bandwidth-Max-Down={rate}");
+    let said = radclient::order(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
+    expect_that(said.contains("Received CoA-ACK"), || said.clone())
+}

@@ -1,0 +1,235 @@
+//! Keeper tests on a standalone node: restarts, upgrades, linger expiry and shutdown.
+
+use std::fs;
+use std::net::{SocketAddrV4, UdpSocket};
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_config::Settings;
+use holdfast_lab::process::ProcessGroup;
+use nix::sys::signal::{Signal, kill};
+
+use super::FEW;
+use super::fixture::{Node, SLOW, Stage, bed, settings, wait_for};
+use super::packet_stream::PORT;
+use crate::bench::forwarding::topology::{CORE, POOL, SERVER};
+
+/// Longer than the fast path's lease would be without linger.
+const ABSENCE: Duration = Duration::from_secs(2);
+/// Number of points during startup at which the process is killed.
+const MOMENTS: u32 = 6;
+const OTHER_POOL: &str = "172.20.0.0/24";
+
+/// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
+pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, sessions, |stage| {
+        let refusals = stage.node.refusals()?;
+        // The packet threads count these packets, and no checkpoint includes them yet.
+        wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
+        stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(ABSENCE)))?;
+        expect_that(!stage.stream.round_to(SLOW), || {
+            "the slow way needs no daemon".to_owned()
+        })?;
+        let begun = Instant::now();
+        stage.without_loss("the next start", |node| node.start())?;
+        let start = begun.elapsed();
+        expect_that(stage.node.drops("backlog")? > 0, || {
+            "what waited for the process is in no counter".to_owned()
+        })?;
+        stage.expect_exact_accounts()?;
+        stage.without_loss("kills while it starts", |node| kill_while_starting(node, start))?;
+        stage.without_loss("kill -9 of the keeper", kill_keeper)?;
+        stage.without_loss("an upgrade, with more shards and pools", |node| {
+            upgrade(node, next)
+        })?;
+        stage.without_loss("fewer shards and pools", shrink)?;
+        wait_for("packets to go the slow way again", || {
+            Ok(stage.stream.round_to(SLOW))
+        })?;
+        expect_that(stage.node.refusals()? == refusals, || {
+            "somebody was told \"unreachable\"".to_owned()
+        })?;
+        stage.expect_exact_accounts()
+    })
+}
+
+fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
+    for moment in 0..MOMENTS {
+        node.own.kill()?;
+        node.own.spawn()?;
+        sleep((start / MOMENTS).mul_f32(moment as f32 + rand::random::<f32>()));
+    }
+    node.own.kill()?;
+    node.start()
+}
+
+fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
+    let first = node.keeper()?.ok_or_else(|| Error::unmet("there is no keeper"))?;
+    kill(first, Signal::SIGKILL).map_err(Error::unmet)?;
+    // The TUN descriptor is the last one that the keeper receives.
+    let has_tun = |pid| {
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        descriptors.any(|one| fs::read_link(one.path()).is_ok_and(|to| to.ends_with("net/tun")))
+    };
+    wait_for("another keeper", || {
+        Ok(node.keeper()?.is_some_and(|next| next != first && has_tun(next)))
+    })?;
+    node.wait_until_kept()
+}
+
+fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
+    node.own.terminate()?;
+    node.own.daemon.set_program(next);
+    node.configure("shards = 2", "shards = 3")?;
+    node.configure(POOL, &format!("{POOL}\", \"{OTHER_POOL}"))?;
+    node.start()?;
+    expect_route(node, OTHER_POOL, true)
+}
+
+fn shrink(node: &mut Node<'_>) -> Result<()> {
+    node.own.kill()?;
+    node.configure("shards = 3", "shards = 1")?;
+    node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
+    // Add a stale subscriber route and an operator's route.
+    node.bed
+        .server
+        .ip("route add 172.21.0.0/24 dev holdfast0 proto 171")?;
+    node.bed.server.ip("route add 172.22.0.0/24 dev holdfast0")?;
+    node.start()?;
+    expect_route(node, OTHER_POOL, false)?;
+    expect_route(node, "172.21.0.0/24", false)?;
+    expect_route(node, "172.22.0.0/24", true)
+}
+
+fn expect_route(node: &Node<'_>, which: &str, is_there: bool) -> Result<()> {
+    let what = format!("the route {which} to {}", if is_there { "come" } else { "go" });
+    wait_for(&what, || {
+        Ok(node.bed.server.ip("route show table all")?.contains(which) == is_there)
+    })
+}
+
+/// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
+pub fn announced(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
+    Stage::play(
+        Node::new(
+            &bed,
+            program,
+            Settings {
+                sections,
+                ..settings()
+            },
+        )?,
+        FEW,
+        |stage| {
+            expect_route(&stage.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
+            let path = stage.node.own.folder().join("routes");
+            let failed = |source| Error::io(&path, source);
+            let file = fs::File::create(&path).map_err(failed)?;
+            let _monitor =
+                ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
+            stage.without_loss("kill -9 behind an anycast address", |node| {
+                node.own.kill().and_then(|()| node.start())
+            })?;
+            stage.without_loss("a restart there", |node| {
+                node.own.terminate()?;
+                bed.server.ip(&format!(
+                    "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
+                ))?;
+                node.start()
+            })?;
+            let withdrawn = || -> Result<Vec<String>> {
+                let changes = fs::read_to_string(&path).map_err(failed)?;
+                let gone = changes
+                    .lines()
+                    .filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
+                Ok(gone.map(str::to_owned).collect())
+            };
+            wait_for("what nobody has to be withdrawn", || {
+                Ok(withdrawn()?.concat().contains(OTHER_POOL))
+            })?;
+            let withdrawn = withdrawn()?;
+            expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
+        },
+    )
+}
+
+/// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
+pub fn protected(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, 1000, |stage| {
+        stage.under_load(
+            |stream| stream.burst_to(SocketAddrV4::new(CORE, PORT + 1)),
+            |node| {
+                let router = node.bed.core.enter(|| UdpSocket::bind((CORE, PORT + 1)))?;
+                let router = router.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
+                let router = router.map_err(|source| Error::io("the router's socket", source))?;
+                node.own.kill()?;
+                node.start()?;
+                wait_for("packets to be refused", || Ok(node.drops("protected")? > 0))?;
+                expect_that(router.recv(&mut [0]).is_err(), || {
+                    "a subscriber has reached the router".to_owned()
+                })
+            },
+        )
+    })
+}
+
+/// Checks that the keeper cleans up when the linger time expires, and that traffic forwarded without the
+/// daemon is still counted.
+pub fn runs_out(program: &Path) -> Result<()> {
+    let (bed, tun_lines) = (bed()?, "linger = 2\n".to_owned());
+    Stage::play(
+        Node::new(
+            &bed,
+            program,
+            Settings {
+                tun_lines,
+                ..settings()
+            },
+        )?,
+        FEW,
+        |stage| {
+            stage.node.own.kill()?;
+            stage.wait_for_silence("the lease")?;
+            stage.node.wait_until_gone()?;
+            stage.node.start()?;
+            stage.expect_exact_accounts()
+        },
+    )
+}
+
+/// Checks that operator commands and incompatible configuration changes release the keeper's resources.
+pub fn ended(program: &Path) -> Result<()> {
+    let bed = bed()?;
+    Stage::play(Node::new(&bed, program, settings())?, FEW, |stage| {
+        let refused = stage.node.command("keeper --end");
+        expect_that(refused.is_err(), || {
+            "the keeper has let go of a node that runs".to_owned()
+        })?;
+        stage.without_loss("SIGTERM", |node| node.own.terminate())?;
+        stage.node.command("keeper --end")?;
+        stage.node.wait_until_gone()?;
+        stage.node.start()?;
+        stage.wait_for_packets()?;
+        stage.node.own.kill()?;
+        stage.node.configure("[tun]", "[tun]\noffload = false")?;
+        stage.node.start()?;
+        stage.wait_for_packets()?;
+        stage.node.own.kill()?;
+        bed.server.ip("link del holdfast0")?;
+        stage.node.start()?;
+        wait_for("packets to go by a new TUN", || Ok(stage.stream.round_to(SLOW)))?;
+        stage.expect_exact_accounts()?;
+        stage.node.order("shutdown --disconnect")?;
+        stage.node.wait_until_gone()
+    })
+}

@@ -1,0 +1,131 @@
+//! Tests a signalled Ethernet pseudowire through configuration reloads, loss of the peer's state, and a small
+//! path MTU.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::capture::retry;
+use holdfast_lab::error::expect_that;
+use holdfast_lab::ethernet::{Port, cable, expect_state, frame};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
+use holdfast_management::api::{EthernetInfo, TunnelInfo};
+
+use super::topology::{Bed, LAC, SECRET};
+
+const WIRE: &str = "[[pseudowire]]\nname = 'w'\nlac = 'any'\ntrunk = 'trunk'\nvlan = 7\n";
+
+struct Lab {
+    bed: Bed,
+    lan: Namespace,
+    nodes: [NodeUnderTest; 2],
+}
+
+pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
+    let (bed, lan) = (Bed::build(program, is_ipv6)?, Namespace::create("lan")?);
+    cable(&bed.near, &lan, "trunk", "lan0")?;
+    cable(&bed.far, &lan, "trunk", "lan1")?;
+    if is_ipv6 {
+        // The far node's route does not know that larger packets are lost. In IPv4, a router would fragment them.
+        bed.near.ip("link set eth0 mtu 1400")?;
+    }
+    let site = format!(
+        "[[site]]\nname = 's'\nendpoints = ['{}']\nsecret = '{SECRET}'\nuser = '{USER}'\npassword = '{USER}'\nversions = [3]\nipv6 = false\n",
+        bed.ends[1]
+    );
+    let settings = |sections, pool| Settings {
+        lac: LAC,
+        sections,
+        pool,
+        ..Settings::default()
+    };
+    let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
+    let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
+    let mut lab = Lab { bed, lan, nodes };
+    let played = lab.play();
+    played.map_err(|error| {
+        Error::unmet(format!(
+            "{error}\n{}\n{}",
+            lab.nodes[0].daemon.tail(),
+            lab.nodes[1].daemon.tail()
+        ))
+    })
+}
+
+impl Lab {
+    fn play(&mut self) -> Result<()> {
+        retry(|| {
+            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
+                "the site is down".to_owned()
+            })
+        })?;
+        // The site's tunnel refuses the pseudowire, so the far node must dial its own.
+        let dial = format!("{WIRE}signalling = 'dial'\npeer = '{}'\n", self.bed.ends[0]);
+        self.reload(1, |text| {
+            text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial
+        })?;
+        self.expect_full_frames()?;
+
+        self.reload(1, |text| text + "transport = 'ip'\n")?;
+        retry(|| {
+            let tunnels: Vec<TunnelInfo> = self.ask(1, "tunnels")?;
+            let id = self.ask::<Vec<EthernetInfo>>(1, "pseudowires")?[0].tunnel_id;
+            expect_that(
+                tunnels
+                    .iter()
+                    .any(|tunnel| tunnel.tunnel_id == id && tunnel.transport == "ip"),
+                || format!("{tunnels:?}"),
+            )
+        })?;
+        self.expect_full_frames()?;
+
+        // The session that is replaced must not count against the limit.
+        self.reload(0, |text| text.replace(LAC, &format!("{LAC}\nmax_sessions = 1")))?;
+        self.nodes[1].daemon.kill().map_err(Error::unmet)?;
+        fs::remove_dir_all(self.nodes[1].data_folder()).map_err(Error::unmet)?;
+        self.nodes[1].daemon.start().map_err(Error::unmet)?;
+        self.expect_full_frames()?;
+
+        if self.bed.ends[0].is_ipv6() {
+            return Ok(());
+        }
+        // There is no IPsec here, so the pseudowire must stop. Routed IPsec exists only for IPv4 peers.
+        let routed = format!("{LAC}\naddresses = ['{}']\nipsec = 'routed'", self.bed.ends[0]);
+        self.reload(1, |text| text.replace(LAC, &routed))?;
+        retry(|| {
+            expect_state(
+                &self.ask::<Vec<_>>(1, "pseudowires")?,
+                "w",
+                Some("no control connection"),
+            )
+        })
+    }
+
+    fn expect_full_frames(&self) -> Result<()> {
+        let (receiver, sender) = (
+            Port::open(&self.lan, "lan0", Some(7))?,
+            Port::open(&self.lan, "lan1", Some(7))?,
+        );
+        let sent = frame([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2], 1, 1514);
+        retry(|| {
+            sender.send(&sent);
+            std::thread::sleep(Duration::from_millis(20));
+            expect_that(receiver.receive().as_ref() == Some(&sent), || {
+                format!(
+                    "no frame arrives: {:?}",
+                    self.ask::<Vec<EthernetInfo>>(1, "pseudowires")
+                )
+            })
+        })
+    }
+
+    fn ask<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
+        serde_json::from_str(&self.nodes[end].ask(&[command, "--json"])?).map_err(Error::unmet)
+    }
+
+    fn reload(&self, end: usize, change: impl FnOnce(String) -> String) -> Result<()> {
+        self.nodes[end].reload(change)
+    }
+}

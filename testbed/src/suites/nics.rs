@@ -1,0 +1,67 @@
+//! Tests that attaching the XDP program causes no avoidable link resets. The program is attached at startup
+//! and stays attached, and later attachments happen on one node at a time.
+//!
+//! The scenarios run on veth pairs, which the nodes are configured to treat as NICs that reset. With `--long`
+//! they also run on emulated igb NICs, whose driver does reset the link, with LACP bonds and VLANs.
+
+mod member;
+mod scenarios;
+mod topology;
+
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_host::command::own_program;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::qemu_machine::Machine;
+
+use self::topology::Wiring;
+use super::cargo::transcribe;
+use super::{Context, Outcome};
+
+/// The emulated machine takes about ten minutes of CPU time, and several times as long on a busy host.
+const LIMIT: Duration = Duration::from_secs(3600);
+/// The machine's exit code says nothing about the test, so the test prints this line.
+const PASSED: &str = "the scenario on igb has passed";
+
+pub fn run(context: &Context) -> Outcome {
+    context.with_node(|node| {
+        let mut outcome = Outcome::default();
+        let mut test = |name: &str, scenario: &dyn Fn() -> Result<()>| {
+            if name.contains(&context.filter) {
+                outcome.add(name, scenario().map_err(|error| error.to_string()));
+            }
+        };
+        test("a cluster on veth", &|| scenarios::cluster(node, Wiring::Veth));
+        test("a standalone node on veth", &|| scenarios::standalone(node));
+        if context.long {
+            test("a cluster on igb", &|| on_igb(node));
+        }
+        outcome
+    })
+}
+
+/// The part of [`on_igb`] that runs inside the emulated machine.
+pub fn in_emulated_machine(node: &Path) {
+    match scenarios::cluster(node, Wiring::Igb) {
+        Ok(()) => println!("{PASSED}"),
+        Err(error) => println!("{error}"),
+    }
+}
+
+fn on_igb(node: &Path) -> Result<()> {
+    let folder = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
+    let machine = Machine::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
+    let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
+    let (_, transcript) = transcribe(
+        &mut machine.command(&own_program(), &arguments, folder.path())?,
+        LIMIT,
+    );
+    expect_that(transcript.contains(PASSED), || transcript.clone())?;
+    transcript
+        .lines()
+        .filter(|line| line.starts_with("    "))
+        .for_each(|line| println!("{line}"));
+    Ok(())
+}

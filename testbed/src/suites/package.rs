@@ -1,0 +1,116 @@
+//! Tests the Debian package: its contents, and with `--long` its installation, upgrade and removal on a fresh
+//! Debian 12 with systemd.
+
+mod contents;
+mod lifecycle;
+mod rolling_restart;
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use holdfast_dist::package;
+use holdfast_host::{Error, Result};
+use holdfast_lab::debian::PATIENCE;
+use holdfast_lab::guest::Guest;
+use holdfast_lab::{cleanup, node_program};
+
+use super::{Context, Outcome};
+
+const PREVIOUS: &str = "0.9";
+const FIRST: &str = "1.0";
+const NEXT: &str = "1.1";
+const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
+const LATER_RELEASE: &str = "an upgrade to a later release";
+const LOOK: Duration = Duration::from_millis(500);
+
+pub fn run(context: &Context) -> Outcome {
+    context.with_node(|node| {
+        let mut outcome = Outcome::single(
+            "its contents",
+            contents::check(node).map_err(|error| error.to_string()),
+        );
+        if context.long && ROLLBACK.contains(&context.filter) {
+            outcome.add(ROLLBACK, roll_back(node).map_err(|error| error.to_string()));
+        }
+        if context.long && LATER_RELEASE.contains(&context.filter) {
+            let next = node_program::build_next().map_err(Error::unmet);
+            let played = next.and_then(|next| play(node, &next));
+            outcome
+                .merge(played.unwrap_or_else(|error| {
+                    Outcome::single("build of the packages", Err(error.to_string()))
+                }));
+        }
+        outcome
+    })
+}
+
+fn roll_back(node: &Path) -> Result<()> {
+    let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(Error::unmet)?;
+    let folder = cleanup::temporary_folder("holdfast-packages-").map_err(Error::unmet)?;
+    lifecycle::rollback(&[
+        package::build(&previous, PREVIOUS, folder.path())?,
+        package::build(node, FIRST, folder.path())?,
+    ])
+}
+
+/// Runs the two upgrade tests in parallel, because their guests mostly wait.
+fn play(node: &Path, next: &Path) -> Result<Outcome> {
+    let folder = cleanup::temporary_folder("holdfast-packages-");
+    let folder = folder.map_err(|source| Error::io("a folder for packages", source))?;
+    let packages = [
+        package::build(node, FIRST, folder.path())?,
+        package::build(next, NEXT, folder.path())?,
+    ];
+    let text = |result: Result<()>| result.map_err(|error| error.to_string());
+    scope(|scope| {
+        let turn = scope.spawn(|| text(rolling_restart::waits(&packages)));
+        let mut outcome = Outcome::single("from install to purge", text(lifecycle::life(&packages)));
+        let turn = turn
+            .join()
+            .expect("a test that fails says so instead of panicking");
+        outcome.add("a member waits for its turn to restart", turn);
+        Ok(outcome)
+    })
+}
+
+/// Puts the packages where [`install`] finds them, and installs the first.
+fn install_first(host: &Guest, packages: &[PathBuf]) -> Result<()> {
+    packages.iter().try_for_each(|package| host.put(package))?;
+    install(host, FIRST)
+}
+
+fn install(host: &Guest, version: &str) -> Result<()> {
+    // The guest has no apt package lists, so all dependencies must already be installed.
+    let script = format!("DEBIAN_FRONTEND=noninteractive apt-get install -y /share/holdfast_{version}_*.deb");
+    host.check(&script).map(drop)
+}
+
+/// Waits until the newly installed binary runs. The service restarts automatically, some time after apt has
+/// exited.
+fn is_new(host: &Guest) -> Result<()> {
+    let look = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
+    wait_for(host, "the new program to run", look)
+}
+
+fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
+    let until = Instant::now() + PATIENCE;
+    while guest.run(script)?.status != 0 {
+        if Instant::now() > until {
+            return Err(Error::Timeout {
+                what: what.to_owned(),
+                after: PATIENCE,
+            });
+        }
+        sleep(LOOK);
+    }
+    Ok(())
+}
+
+fn with_log(host: &Guest, error: &dyn Display) -> Error {
+    let log = host
+        .run("journalctl --no-pager -n 80 -u holdfast")
+        .map(|output| output.stdout);
+    Error::unmet(format!("{error}\n{}", log.unwrap_or_default()))
+}

@@ -1,0 +1,62 @@
+//! Tests Holdfast's RADIUS client against Debian's FreeRADIUS, and against a scripted server that misbehaves.
+
+mod accounting;
+mod address_conflicts;
+mod attributes;
+mod bulk_coa;
+mod coa;
+mod fixture;
+mod freeradius;
+mod l2tpns_migration;
+mod login_storm;
+mod mock_server;
+mod redial;
+mod server_faults;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::time::Instant;
+
+use holdfast_host::{Error, Result};
+
+use super::{Context, Outcome};
+
+/// A named test, which takes the path of the `holdfast` binary.
+struct Test {
+    name: &'static str,
+    run: fn(&Path) -> Result<()>,
+}
+
+/// Runs all tests whose name contains the filter, one after the other.
+pub fn run(context: &Context) -> Outcome {
+    context.with_node(|program| run_all(program, context))
+}
+
+fn run_all(program: &Path, context: &Context) -> Outcome {
+    let mut outcome = Outcome::default();
+    let tests = freeradius::TESTS
+        .iter()
+        .chain(accounting::TESTS)
+        .chain(attributes::TESTS)
+        .chain(coa::TESTS)
+        .chain(server_faults::TESTS)
+        .chain(login_storm::TESTS)
+        .chain(redial::TESTS)
+        .chain(address_conflicts::TESTS)
+        .chain(l2tpns_migration::TESTS)
+        .chain(bulk_coa::TESTS)
+        .chain(if context.long { bulk_coa::LONG_TESTS } else { &[] });
+    for test in tests.filter(|test| test.name.contains(&context.filter)) {
+        let begun = Instant::now();
+        let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
+        let result = result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")));
+        let word = if result.is_ok() { "ok    " } else { "FAILED" };
+        println!(
+            "    {word} {} ({:.1} s)",
+            test.name,
+            begun.elapsed().as_secs_f32()
+        );
+        outcome.add(test.name, result.map_err(|error| error.to_string()));
+    }
+    outcome
+}

@@ -1,0 +1,122 @@
+//! Tests that one subscriber's address conflict does not affect other subscribers.
+//!
+//! All subscribers dial at once on one tunnel. RADIUS assigns conflicting addresses to some, and the pool
+//! hands out addresses that only the session table records as in use.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_aaa::radius::{Builder, Code};
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, Session, SessionState};
+use holdfast_lab::node_api;
+use holdfast_management::api::Fault;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::Test;
+use super::fixture::{Stage, server};
+use super::mock_server::{Request, SECRET, Server};
+
+pub(super) const TESTS: &[Test] = &[Test {
+    name: "nobody notices a neighbour's record",
+    run: neighbours,
+}];
+
+/// Number of subscribers that are online before the others dial.
+const FIRST: u32 = 8;
+/// Number of those subscribers' addresses that fault injection marks as free in the pool.
+const FORGOTTEN: usize = 4;
+/// Total number of subscribers. It exceeds the size of the /27 pool.
+const ALL: u32 = 40;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn neighbours(program: &Path) -> Result<()> {
+    (1..=3).try_for_each(|seed| dial_at_once(program, seed))
+}
+
+fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
+    let script = move |request: &Request| {
+        let number: u32 = request.user.parse().unwrap_or_default();
+        vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
+            if is_careless(number) {
+                write_careless(
+                    builder,
+                    &mut StdRng::seed_from_u64(seed << 32 | u64::from(number)),
+                );
+            }
+        })]
+    };
+    let radius = Server::start(Box::new(script))?;
+    let stage = Stage::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
+    let mut simulator = stage.subscribers(ALL, "%", "secret", Authentication::Pap)?;
+    simulator.dial(FIRST, None).map_err(Error::unmet)?;
+    let up = simulator.wait_until("the first ones", PATIENCE, |report| {
+        report.sessions_open == u64::from(FIRST)
+    });
+    up.map_err(Error::unmet)?;
+    let sessions = simulator.sessions().map_err(Error::unmet)?;
+    for address in sessions
+        .iter()
+        .filter_map(|session| session.address)
+        .take(FORGOTTEN)
+    {
+        node_api::inject(&stage.node.socket(), Fault::ForgetAddress(address)).map_err(Error::unmet)?;
+    }
+    simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
+    let settled = simulator.wait_until("the end of all set-ups", PATIENCE, |report| {
+        report.sessions_asked >= u64::from(ALL) && report.sessions_pending == 0
+    });
+    settled.map_err(Error::unmet)?;
+    judge(&stage, &simulator.sessions().map_err(Error::unmet)?)
+}
+
+/// Checks that there is at most one extra LCP negotiation per session that the table rejected, that
+/// subscribers with valid records are unaffected, and that the tunnel did not restart.
+fn judge(stage: &Stage, sessions: &[Session]) -> Result<()> {
+    let refused = stage.counter("sessions_refused_total")?;
+    stage.expect(refused > 0, || "the table had nothing to refuse".into())?;
+    let open = |session: &&Session| session.state == SessionState::Open;
+    let once = sessions[0].lcp_requests;
+    let anew = sessions.iter().filter(open);
+    let anew: u32 = anew.map(|session| session.lcp_requests.abs_diff(once)).sum();
+    stage.expect(u64::from(anew) <= refused * u64::from(once), || {
+        format!("{anew} began anew for {refused} refusals: {sessions:?}")
+    })?;
+    // The last ones find the pool empty.
+    let came_late = |session: &Session| {
+        let reason = session.reason.as_deref().unwrap_or_default();
+        reason.to_lowercase().contains("no address available")
+    };
+    let mut sound = sessions.iter().filter(|session| !is_careless(session.subscriber));
+    let harmed = sound.find(|session| !open(session) && !came_late(session));
+    stage.expect(harmed.is_none(), || {
+        format!("a sound record, and yet: {harmed:?}")
+    })?;
+    let births = stage.counter("tunnel_rebirths_total")?;
+    stage.expect(births == 0, || {
+        format!("the tunnel was born again {births} times")
+    })
+}
+
+fn is_careless(number: u32) -> bool {
+    number >= FIRST && number.is_multiple_of(3)
+}
+
+fn write_careless(builder: &mut Builder, dice: &mut StdRng) {
+    const ADDRESS: u8 = 8;
+    const LINK: u8 = 97;
+    const DELEGATED: u8 = 123;
+    let net = |text: &str| text.parse().expect("a prefix");
+    match dice.random_range(0..6) {
+        0 => builder.ipv4(ADDRESS, Ipv4Addr::new(198, 51, 100, 7)),
+        1 => builder.ipv4(ADDRESS, Ipv4Addr::new(100, 64, 0, 2)),
+        2 => builder
+            .prefix(LINK, net("2001:db8:5:1::/64"))
+            .prefix(DELEGATED, net("2001:db8:5::/56")),
+        3 => builder.prefix(DELEGATED, net("2001:db8:5::/48")),
+        4 => builder.prefix(LINK, net("2001:db8:5:2::/64")),
+        _ => builder.text(22, "0.0.0.0/0 0.0.0.0 1"),
+    };
+}

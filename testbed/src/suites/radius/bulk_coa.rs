@@ -1,0 +1,211 @@
+//! Tests a bulk change of rate limits: `radclient` sends a CoA-Request for each of thousands of subscribers.
+//! Each must get its own rate, and other subscribers must be unaffected.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::thread::ScopedJoinHandle;
+use std::time::{Duration, Instant};
+
+use holdfast_aaa::radius::Code;
+use holdfast_host::port::unused_port;
+use holdfast_host::{Error, Result};
+use holdfast_lab::load_generator::{Authentication, Command, Plan, SessionState, Simulator};
+use holdfast_lab::{freeradius, node_api, radclient};
+use holdfast_management::api::SessionInfo;
+
+use super::Test;
+use super::fixture::{Stage, dial, server};
+use super::mock_server::{Request, SECRET, Server};
+use crate::bench::Used;
+use crate::suites::cargo::transcribe;
+
+pub(super) const TESTS: &[Test] = &[Test {
+    name: "new rates for 2,000 subscribers",
+    run: |program| new_rates(program, 2_000),
+}];
+
+/// Tests that take minutes.
+pub(super) const LONG_TESTS: &[Test] = &[Test {
+    name: "new rates for 50,000 subscribers",
+    run: |program| new_rates(program, 50_000),
+}];
+
+const TUNNELS: u32 = 100;
+/// A node handles up to 256 requests concurrently.
+const ORDERS_AT_ONCE: &str = "200";
+/// Maximum age of a request's Event-Timestamp that a node accepts.
+const BELIEVED: Duration = Duration::from_secs(300);
+/// Timeout for all sessions to come up.
+const LIMIT: Duration = Duration::from_secs(300);
+/// Upstream rate limit in bit/s.
+const RATE_UP: u64 = 64_000;
+/// `RATE_UP` allows 134 pings of 60 bytes per second, and a burst of 1,000 bytes.
+const PINGS_A_SECOND: u64 = 134;
+const PINGS_AT_ONCE: u64 = 18;
+/// Interval of the test pings. A rate-limited subscriber sends them for at least `PROBED`.
+const PING_INTERVAL_US: u64 = 1_000;
+const PINGS_LIMIT: Duration = Duration::from_secs(60);
+const PROBED: Duration = Duration::from_secs(3);
+/// Maximum number of new subscribers that dial, one at a time, during the change.
+const NEWCOMERS: u32 = 10_000;
+
+fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
+    let accept = |request: &Request| vec![request.reply(Code::ACCESS_ACCEPT, |_| {})];
+    let radius = Server::start(Box::new(accept))?;
+    let port = unused_port().map_err(|error| Error::io("port", error))?;
+    let target = SocketAddr::from(([127, 0, 0, 1], port));
+    let coa = format!(
+        "[coa]\nlisten = [\"{target}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
+    );
+    let sections = server(radius.port, 0, SECRET, "") + &coa;
+    let stage = Stage::open_with_pool(program, "100.64.0.0/10", &sections)?;
+    let mut lines = everybody(&stage, subscribers)?;
+    let (mut neighbour, _) = stage.expect_up("neighbour")?;
+    ping(&mut neighbour)?;
+    order(&stage, target, subscribers)?;
+    judge_rates(&stage)?;
+    judge_traffic(&stage, &mut lines, &mut neighbour)
+}
+
+/// Has `radclient` send one CoA-Request per subscriber from a file, and checks that all are acknowledged.
+fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
+    let file = stage.node.folder().join("orders");
+    let orders = orders(&sessions(stage)?)?.join("\n\n");
+    fs::write(&file, orders).map_err(|error| Error::io("orders", error))?;
+    let mut radclient = freeradius::radclient(None)?;
+    radclient.args(["-s", "-t", "3", "-r", "4", "-p", ORDERS_AT_ONCE, "-f"]);
+    radclient.arg(&file).args([&target.to_string(), "coa", SECRET]);
+    let pid = stage.node.daemon.pid().unwrap_or_default();
+    let (used, begun) = (Used::now(pid)?, Instant::now());
+    let (said, called) = std::thread::scope(|scope| {
+        let ordering = scope.spawn(|| transcribe(&mut radclient, BELIEVED));
+        let called = call_meanwhile(stage, &ordering);
+        (ordering.join().expect("it does not panic"), called)
+    });
+    let ((_, said), called, took) = (said, called?, begun.elapsed().as_secs_f64());
+    let used = Used::now(pid)?.since(used);
+    println!(
+        "    {subscribers} orders in {took:.1} s, {:.0} a second; {:.1} s of processor time of the node; {called} calls came up meanwhile",
+        f64::from(subscribers) / took,
+        used.user + used.system
+    );
+    let summary = said.find("Packet summary").map_or(&*said, |at| &said[at..]);
+    let mut lines = summary.lines().filter_map(|line| line.split_once(':'));
+    let accepted = lines.find(|(what, _)| what.trim() == "Accepted");
+    let accepted = accepted.and_then(|(_, count)| count.trim().parse().ok());
+    stage.expect(accepted == Some(subscribers), || {
+        format!("radclient says of {subscribers} orders: {summary}")
+    })
+}
+
+/// Checks that each targeted session has its new rate limits, and that other sessions have none.
+fn judge_rates(stage: &Stage) -> Result<()> {
+    let has_its_own = |session: &SessionInfo| {
+        let rates = (session.rate_up_bits_per_second, session.rate_down_bits_per_second);
+        rates == rate_down(&session.user).map_or((0, 0), |down| (RATE_UP, down))
+    };
+    let sessions = sessions(stage)?;
+    let wrong = sessions.iter().find(|session| !has_its_own(session));
+    stage.expect(wrong.is_none(), || format!("not its rates: {wrong:?}"))
+}
+
+/// Checks that no session was lost, that the new rate limit is enforced, and that an unrelated subscriber is
+/// not limited.
+fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
+    let begun = Instant::now();
+    ping(lines)?;
+    std::thread::sleep(PROBED);
+    // The allowance grows with the time, so a slow machine cannot exceed it.
+    let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (begun.elapsed().as_secs() + 1);
+    let all = lines.wait_until("more pings than the rate limit allows", PINGS_LIMIT, |report| {
+        report.pings_sent > allowed() && report.pings_answered > 0
+    });
+    let (all, most) = (all.map_err(Error::unmet)?, allowed());
+    stage.expect(all.pings_answered <= most, || {
+        format!("the rate limit allows at most {most} answers: {all:?}")
+    })?;
+    let other = neighbour.wait_until("more answers without a rate limit", PINGS_LIMIT, |report| {
+        report.pings_answered > allowed()
+    });
+    let other = other.map_err(Error::unmet)?;
+    for report in [&all, &other] {
+        let disturbed = report.sessions_lost + report.sessions_renegotiated + report.tunnels_lost;
+        stage.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
+    }
+    println!(
+        "    {} of his {} pings were answered meanwhile, and the longest time without an answer was {} ms",
+        other.pings_answered, other.pings_sent, other.longest_gap_ms
+    );
+    Ok(())
+}
+
+/// Connects the subscribers `line0`, `line1` and so on.
+fn everybody(stage: &Stage, subscribers: u32) -> Result<Simulator> {
+    let plan = Plan {
+        target: stage.node.daemon.address(),
+        lacs: 10,
+        tunnels: TUNNELS,
+        sessions: subscribers,
+        user: "line%".into(),
+        authentication: Authentication::Pap,
+        ..Plan::default()
+    };
+    let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
+    lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
+    let up = lines.wait_until("everybody is up", LIMIT, |report| {
+        report.sessions_open == u64::from(subscribers)
+    });
+    up.map_err(Error::unmet)?;
+    Ok(lines)
+}
+
+fn sessions(stage: &Stage) -> Result<Vec<SessionInfo>> {
+    node_api::sessions(&stage.node.socket()).map_err(Error::unmet)
+}
+
+/// Returns the unique downstream rate of a `lineN` user in bit/s, or `None` for other users.
+fn rate_down(user: &str) -> Option<u64> {
+    let number: u64 = user.strip_prefix("line")?.parse().ok()?;
+    Some(1_000_000 + number * 1_000)
+}
+
+/// Builds a request for each `lineN` session. They identify the session alternately by User-Name and
+/// Acct-Session-Id, as ISP tools do.
+fn orders(sessions: &[SessionInfo]) -> Result<Vec<String>> {
+    let of_session = |(at, session): (usize, &SessionInfo)| {
+        let rate = rate_down(&session.user)?;
+        let who = match at % 2 {
+            0 => format!("User-Name={}", session.user),
+            _ => format!("Acct-Session-Id={}", session.acct_session_id),
+        };
+        let rates = format!("WISPr-Bandwidth-Max-Up={RATE_UP},WISPr-Bandwidth-Max-Down={rate}");
+        Some(radclient::dated(&format!("{who},{rates}")))
+    };
+    sessions.iter().enumerate().filter_map(of_session).collect()
+}
+
+/// Starts continuous pings from the first subscriber.
+fn ping(simulator: &mut Simulator) -> Result<()> {
+    let command = Command::Ping {
+        interval_ms: 0,
+        host: None,
+        fast_sessions: 1,
+        fast_interval_us: PING_INTERVAL_US,
+    };
+    simulator.ask(&command).map(drop).map_err(Error::unmet)
+}
+
+/// Places new calls one at a time until `radclient` has finished. Returns their number.
+fn call_meanwhile<T>(stage: &Stage, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
+    let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", Authentication::Pap)?;
+    let mut calls = 0;
+    while calls < NEWCOMERS && !ordering.is_finished() {
+        let session = dial(&mut newcomers)?;
+        stage.expect(session.state == SessionState::Open, || {
+            format!("a new call is hindered: {session:?}")
+        })?;
+        calls += 1;
+    }
+    Ok(calls)
+}

@@ -1,0 +1,258 @@
+//! Tests Holdfast with real clients: xl2tpd and pppd on the Linux kernel's PPP. Each test has its own lab and
+//! daemon.
+
+mod authentication;
+mod fast_path;
+mod host_protection;
+mod ipv6;
+mod mppe;
+mod outgoing;
+mod radius;
+mod redial;
+mod restart;
+mod sites;
+mod traffic;
+mod tunnel_switching;
+mod walled_garden;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::dialup::{Client, Dialup, Interface};
+use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
+use holdfast_lab::server::{PASSWORD, Server, USERS};
+use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS};
+
+use super::parallel::{LabTest, run_all};
+use super::{Context, Outcome};
+
+const TESTS: &[LabTest] = &[
+    LabTest {
+        name: "PAP",
+        guests: 1,
+        run: authentication::pap,
+    },
+    LabTest {
+        name: "CHAP",
+        guests: 1,
+        run: authentication::chap,
+    },
+    LabTest {
+        name: "MS-CHAPv2",
+        guests: 1,
+        run: authentication::ms_chap_v2,
+    },
+    LabTest {
+        name: "wrong password",
+        guests: 1,
+        run: authentication::wrong_password,
+    },
+    LabTest {
+        name: "FreeRADIUS: MS-CHAPv2",
+        guests: 2,
+        run: radius::ms_chap_v2,
+    },
+    LabTest {
+        name: "FreeRADIUS: route, rates, Session-Timeout",
+        guests: 1,
+        run: radius::product,
+    },
+    LabTest {
+        name: "FreeRADIUS: walled garden, switched by CoA",
+        guests: 1,
+        run: walled_garden::switched,
+    },
+    LabTest {
+        name: "an outgoing call: FreeRADIUS gets the number, and tshark decodes the messages",
+        guests: 1,
+        run: outgoing::from_xl2tpd,
+    },
+    LabTest {
+        name: "MPPE: IPv6, 10 MB over TCP each way, five restarts, and no clear text",
+        guests: 1,
+        run: mppe::required,
+    },
+    LabTest {
+        name: "MPPE: keys from FreeRADIUS, optional and refused",
+        guests: 1,
+        run: mppe::negotiated,
+    },
+    LabTest {
+        name: "MPPE: a site dials xl2tpd",
+        guests: 1,
+        run: sites::encrypted_to_xl2tpd,
+    },
+    LabTest {
+        name: "tunnel secret right",
+        guests: 1,
+        run: authentication::secret_right,
+    },
+    LabTest {
+        name: "tunnel secret wrong",
+        guests: 1,
+        run: authentication::secret_wrong,
+    },
+    LabTest {
+        name: "ping a host behind the LNS",
+        guests: 1,
+        run: traffic::ping_behind,
+    },
+    LabTest {
+        name: "the host of the LNS is not reached, but for what a subscriber needs",
+        guests: 1,
+        run: host_protection::host_of_the_lns,
+    },
+    LabTest {
+        name: "10 MB over TCP each way",
+        guests: 1,
+        run: traffic::transfer_both_ways,
+    },
+    LabTest {
+        name: "the kernel forwards by itself: ping, and 10 MB over TCP each way",
+        guests: 1,
+        run: fast_path::path,
+    },
+    LabTest {
+        name: "brought by l2tpns, which is the LAC, from PPPoE",
+        guests: 1,
+        run: tunnel_switching::from_l2tpns,
+    },
+    LabTest {
+        name: "a line of our own to l2tpns",
+        guests: 0,
+        run: sites::to_l2tpns,
+    },
+    LabTest {
+        name: "a line of our own to xl2tpd, with networks behind both",
+        guests: 1,
+        run: sites::to_xl2tpd,
+    },
+    LabTest {
+        name: "two Holdfasts join two sites, and are killed in turn",
+        guests: 0,
+        run: sites::two_of_ours,
+    },
+    LabTest {
+        name: "MRU 1400, large pings",
+        guests: 1,
+        run: traffic::mru_1400,
+    },
+    LabTest {
+        name: "MRU 1492, large pings",
+        guests: 1,
+        run: traffic::mru_1492,
+    },
+    LabTest {
+        name: "four clients at once",
+        guests: 4,
+        run: traffic::four_clients,
+    },
+    LabTest {
+        name: "IPv6: RA-learned address, ping both ways",
+        guests: 1,
+        run: ipv6::advertised,
+    },
+    LabTest {
+        name: "IPv6: prefix delegation",
+        guests: 1,
+        run: ipv6::delegated,
+    },
+    LabTest {
+        name: "IPv6 alone",
+        guests: 1,
+        run: ipv6::alone,
+    },
+    LabTest {
+        name: "IPv6 asked for and not there",
+        guests: 1,
+        run: ipv6::not_there,
+    },
+    LabTest {
+        name: "IPv6: kill -9 and start again",
+        guests: 1,
+        run: ipv6::kill,
+    },
+    LabTest {
+        name: "hang up and redial",
+        guests: 1,
+        run: redial::hang_up,
+    },
+    LabTest {
+        name: "vanish, redial from the same address and port",
+        guests: 2,
+        run: redial::vanish,
+    },
+    LabTest {
+        name: "the same with a fixed address",
+        guests: 2,
+        run: redial::vanish_with_fixed_address,
+    },
+    LabTest {
+        name: "kill -9 and start again",
+        guests: 1,
+        run: restart::kill,
+    },
+    LabTest {
+        name: "SIGTERM and start again",
+        guests: 1,
+        run: restart::terminate,
+    },
+    LabTest {
+        name: "kill -9 in a ping flood",
+        guests: 1,
+        run: restart::kill_in_flood,
+    },
+];
+
+const LONG_TESTS: &[LabTest] = &[
+    LabTest {
+        name: "FreeRADIUS: PAP",
+        guests: 2,
+        run: radius::pap,
+    },
+    LabTest {
+        name: "FreeRADIUS: CHAP",
+        guests: 2,
+        run: radius::chap,
+    },
+    LabTest {
+        name: "passed on to l2tpns: ping, and 10 MB over TCP",
+        guests: 1,
+        run: tunnel_switching::to_l2tpns,
+    },
+    LabTest {
+        name: "50 MB over TCP each way",
+        guests: 1,
+        run: traffic::long_transfer_both_ways,
+    },
+];
+
+pub fn run(context: &Context) -> Outcome {
+    let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
+    // The lab starts the program that is built beside this one.
+    context.with_node(|_| match Image::prepare() {
+        Ok(image) => run_all(&image, &tests, &context.filter),
+        Err(error) => Outcome::single("image", Err(error.to_string())),
+    })
+}
+
+/// Returns the client settings of one of the configured users.
+fn subscriber(number: usize) -> Dialup {
+    Dialup::new(LNS_ADDRESS, USERS[number], PASSWORD)
+}
+
+/// Connects a client. Errors include the daemon's log.
+fn connect<'g>(guest: &'g Guest, server: &Server, dialup: &Dialup) -> Result<(Client<'g>, Interface)> {
+    explain(server, Client::connect(guest, dialup))
+}
+
+/// Adds the daemon's log to a failure.
+fn explain<T>(server: &Server, result: Result<T>) -> Result<T> {
+    result.map_err(|error| Error::unmet(format!("{error}\n-- holdfast\n{}", server.log())))
+}
+
+/// Pings the host behind the LNS three times; every one must be answered.
+fn ping_host_behind(guest: &Guest) -> Result<()> {
+    guest
+        .check(&format!("ping -c 3 -i 0.2 -W 2 {BEHIND_ADDRESS}"))
+        .map(drop)
+}

@@ -1,0 +1,177 @@
+//! Tests that bad RADIUS records and misbehaving subscribers do not affect the other subscribers of a tunnel.
+
+use std::time::Duration;
+
+use holdfast_cluster::Refusal;
+use holdfast_cluster::records::{AccountingKind, Prefix};
+use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::entropy::Entropy;
+use holdfast_lns::session::Grant;
+use holdfast_protocol::SessionId;
+
+use crate::commit_before_reply::online;
+use crate::seconds;
+use crate::world::{CARELESS_FROM, World};
+
+const GOOD: u16 = 12;
+const STEP: Duration = Duration::from_millis(150);
+
+/// A subscriber's counts of received LCP Configure-Requests, link ups and link downs.
+type Seen = (u32, u32, u32);
+
+/// Dials the good subscribers one after another. If `is_careless`, subscribers with bad RADIUS records dial
+/// in between.
+fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
+    let mut world = World::new(seed);
+    let mut whims = Entropy::new(seed);
+    world.is_careless = is_careless;
+    world.add_lac(0x1001, 0);
+    world.run_for(seconds(1));
+    for step in 0..100 {
+        if step < GOOD {
+            world.at_lac(0, |lac, now| lac.place_call(now, step + 1));
+        }
+        if is_careless {
+            disturb(&mut world, CARELESS_FROM + step, &mut whims);
+        }
+        world.run_for(STEP);
+    }
+    world.run_for(seconds(20));
+    let seen = (1..=GOOD).map(|call| {
+        let call = &world.lacs[0].line.calls[&id(call)];
+        (call.client.lcp_requests, call.client.ups, call.client.downs)
+    });
+    (seen.collect(), world)
+}
+
+/// Dials one more subscriber with a bad record, and has one such subscriber perform a random action.
+fn disturb(world: &mut World, call: u16, whims: &mut Entropy) {
+    world.at_lac(0, |lac, now| lac.place_call(now, call));
+    let of_them = u64::from(call - CARELESS_FROM) + 1;
+    let one = CARELESS_FROM + (whims.next_u64() % of_them) as u16;
+    match whims.next_u64() % 5 {
+        0 => world.at_client(0, one, |client, now| client.hang_up(now)),
+        1 => world.at_client(0, one, |client, now| client.dial(now)),
+        2 => world.at_lac(0, |lac, now| lac.hang_up(now, id(one))),
+        3 => {
+            let octets = whims.next_u64().to_be_bytes();
+            let frame = [&[0xc0, 0x21][..], &octets].concat();
+            world.at_client(0, one, |client, _| client.out.push(frame));
+        }
+        _ => {}
+    }
+}
+
+fn id(call: u16) -> SessionId {
+    SessionId::new(call).expect("not zero")
+}
+
+#[test]
+fn whatever_some_are_given_and_do_the_others_negotiate_as_often_as_without_them() {
+    let mut refused = 0;
+    for seed in 1..=20 {
+        let (alone, _) = dial_in(seed, false);
+        assert!(
+            alone.iter().all(|(_, ups, downs)| (*ups, *downs) == (1, 0)),
+            "{alone:?}"
+        );
+        let (among_others, world) = dial_in(seed, true);
+        assert_eq!(among_others, alone, "seed {seed}");
+        assert_eq!(world.rebirths(), 0, "seed {seed}");
+        refused += world.refused.len();
+    }
+    assert!(refused > 100, "the table had to refuse {refused} times");
+}
+
+/// Returns the number of a subscriber of LAC 0x1001, which is also its user name.
+const fn user(call: u16) -> u32 {
+    0x1001 << 8 | call as u32
+}
+
+/// The address of the first subscriber.
+const FIRST: [u8; 4] = [10, 16, 1, 1];
+
+/// Hangs up the first subscriber, and then dials a second one whose `record` assigns the same address.
+fn successor(record: fn(&mut Grant)) -> World {
+    let mut world = online();
+    assert_eq!(world.lacs[0].first().client.address().octets(), FIRST);
+    world.at_lac(0, |lac, now| lac.hang_up(now, id(1)));
+    world.run_for(seconds(1));
+    world.records.insert(user(2), record);
+    world.at_lac(0, |lac, now| lac.place_call(now, 2));
+    world.run_for(seconds(10));
+    world
+}
+
+#[test]
+fn an_address_goes_from_one_user_to_the_next_at_once_where_all_know_that_it_is_free() {
+    let world = successor(|grant| {
+        grant.address = Some(FIRST.into());
+        grant.inherits = vec![Inherited {
+            network: Prefix::host(std::net::Ipv4Addr::from(FIRST).into()),
+            from: user(1).to_string().into_bytes(),
+        }];
+    });
+    let client = &world.lacs[0].line.calls[&id(2)].client;
+    let once = world.lacs[0].first().client.lcp_requests;
+    assert_eq!((client.address().octets(), client.ups), (FIRST, 1));
+    assert_eq!(client.lcp_requests, once);
+    assert!(world.refused.is_empty(), "{:?}", world.refused);
+    let owed = world
+        .table()
+        .outbox()
+        .map(|owed| (owed.kind, owed.session.user()));
+    let (first, second) = (user(1).to_string(), user(2).to_string());
+    let expected = [
+        (AccountingKind::Start, &first),
+        (AccountingKind::Stop, &first),
+        (AccountingKind::Start, &second),
+    ];
+    let expected = expected.map(|(kind, user)| (kind, Some(user.as_bytes())));
+    assert_eq!(
+        owed.collect::<Vec<_>>(),
+        expected,
+        "nobody is accounted for in between"
+    );
+}
+
+#[test]
+fn an_address_that_rests_is_refused_by_name() {
+    let world = successor(|grant| grant.address = Some(FIRST.into()));
+    let (name, refusal) = world.refused.first().expect("for 30 s");
+    assert_eq!(name, user(2).to_string().as_bytes());
+    assert!(matches!(refusal, Refusal::Address { .. }), "{refusal:?}");
+    assert_eq!(world.rebirths(), 0);
+}
+
+#[test]
+fn a_link_prefix_out_of_the_delegated_one_is_no_conflict() {
+    let mut world = World::new(1);
+    world.records.insert(user(1), |grant| {
+        grant.link_prefix = Some("2001:db8:5:1::/64".parse().expect("a prefix"));
+        grant.delegated_prefix = Some("2001:db8:5::/56".parse().expect("a prefix"));
+    });
+    world.add_lac(0x1001, 1);
+    world.run_for(seconds(10));
+    assert_eq!(world.lacs[0].first().client.ups, 1);
+    assert!(world.refused.is_empty(), "{:?}", world.refused);
+}
+
+/// Each renegotiation costs two table changes and one Access-Request.
+#[test]
+fn who_negotiates_anew_without_end_is_slowed_down_by_himself() {
+    let mut world = online();
+    let before = (world.proposed, world.authentications);
+    for _ in 0..2_000 {
+        world.at_client(0, 1, |client, now| client.dial(now));
+        world.run_for(Duration::from_millis(10));
+    }
+    let (proposed, asked) = (world.proposed - before.0, world.authentications - before.1);
+    assert!((5..=10).contains(&asked), "{asked} questions in 20 s");
+    assert!(proposed <= 60, "{proposed} changes in 20 s");
+    world.run_for(seconds(20));
+    assert!(
+        world.lacs[0].first().client.is_up(),
+        "he is online once he lets it be"
+    );
+}
